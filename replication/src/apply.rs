@@ -5,12 +5,16 @@ use crate::events::Event;
 use crate::group::Group;
 use crate::ids::BrokerId;
 use crate::open_files;
-use crate::state_machine::{Manifest, concerns_readers};
+use crate::state_machine::{Machine, Manifest, concerns_readers};
+use crate::types::{Command, Payload, RaftEntry};
 use crate::workers::Work;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
+use tidelog_storage::error::StorageError;
+use tidelog_storage::ids::Offset;
+use tidelog_storage::log::PartitionLog;
 
 /// Entries and bytes that are applied at a time.
 const ENTRIES_MAX: u64 = 512;
@@ -97,7 +101,6 @@ impl Group {
                 }
                 Next::Until(end) => {
                     if !self.apply_some(end)? {
-                        self.wait_for_room();
                         return Ok(());
                     }
                 }
@@ -105,18 +108,30 @@ impl Group {
         }
     }
 
-    /// False when the disk is full.
-    fn apply_some(&self, end: u64) -> io::Result<bool> {
+    /// False when it has to wait for the disk: a task goes on after that.
+    fn apply_some(self: &Arc<Self>, end: u64) -> io::Result<bool> {
         let first = self.machine.applied_end();
         let end = end.min(first + ENTRIES_MAX);
-        let Some(run) = self.log.read(first, end, BYTES_MAX) else {
+        let Some(mut run) = self.log.read(first, end, BYTES_MAX) else {
             let gone = || io::Error::other(format!("entry {first} is gone"));
             return match self.log.is_closed() {
                 true => Err(crate::state_machine::stopped()),
                 false => Err(gone()),
             };
         };
+        // What a new start removes is known only when all before it is applied.
+        let before_start = run.iter().skip(1).take_while(|e| log_start_of(e).is_none());
+        run.truncate(1 + before_start.count());
+        if let Some(offset) = run.first().and_then(log_start_of)
+            && let Machine::Partition(log) = &self.machine.machine
+            && log.start_waits_for_disk(offset)
+        {
+            let prepared = self.clone().prepare_start(log.clone(), offset);
+            self.context.workers.spawn(prepared);
+            return Ok(false);
+        }
         let Some(replies) = self.machine.apply_run(&run)? else {
+            self.wait_for_room();
             return Ok(false);
         };
         if std::mem::take(&mut self.applying.lock().is_full) {
@@ -151,6 +166,18 @@ impl Group {
         });
     }
 
+    /// Waits for the disk where that holds up no other group, and goes on.
+    async fn prepare_start(self: Arc<Self>, log: Arc<PartitionLog>, offset: Offset) {
+        let host = &self.context.transport.host;
+        match host.disk_work(move || log.prepare_start(offset)).await {
+            Ok(Ok(())) => {}
+            Ok(Err(StorageError::DiskFull { .. })) => return self.wait_for_room(),
+            Ok(Err(error)) => self.end(&error.to_string()),
+            Err(error) => self.end(&error.to_string()),
+        }
+        self.apply();
+    }
+
     async fn copy_now(self: Arc<Self>, from: BrokerId, manifest: Manifest) {
         let copying = Copying {
             group: self.id,
@@ -164,5 +191,12 @@ impl Group {
             Err(error) => self.end(&error.to_string()),
         }
         self.apply();
+    }
+}
+
+fn log_start_of(entry: &RaftEntry) -> Option<Offset> {
+    match entry.payload {
+        Payload::Normal(Command::LogStart(offset)) => Some(offset),
+        _ => None,
     }
 }

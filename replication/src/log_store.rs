@@ -271,12 +271,12 @@ impl GroupLog {
     /// the disk.
     fn write_ahead(&self, new: &[RaftEntry], new_bytes: usize) -> Option<Referred> {
         let partition = self.partition.as_ref()?;
-        let bytes_min = self.write_ahead.bytes_min * self.journal.crowding();
+        let bytes_min = self.write_ahead.bytes_min;
         let waiting = self.waiting.load(Ordering::Relaxed) + new_bytes;
         if new_bytes == 0 || bytes_min == 0 || waiting < bytes_min {
             return None;
         }
-        if !self.write_ahead.allowed.load(Ordering::Relaxed) {
+        if !self.write_ahead.allowed.load(Ordering::Relaxed) || self.journal.is_crowded() {
             return None;
         }
         let mut pending: Vec<Pending> = {

@@ -1,9 +1,11 @@
 //! Folders and file systems for tests.
 
 use parking_lot::Mutex;
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ffi::c_long;
 use std::fs::File;
+use std::io;
 use std::ops::Range;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
@@ -138,6 +140,28 @@ pub fn note_synced(file: &File, part: Range<u64>) {
         .open(copy.join(path.file_name().expect("a name")));
     let written = copy.and_then(|copy| copy.write_all_at(&bytes, part.start));
     written.expect("copied");
+}
+
+type AtSync = Box<dyn FnMut() -> io::Result<()>>;
+
+thread_local! {
+    static AT_SYNC: RefCell<Option<AtSync>> = const { RefCell::new(None) };
+}
+
+/// Does `work`, and `at_sync` whenever a log waits for the disk in it: that may fail the sync.
+pub fn at_each_sync<T>(
+    at_sync: impl FnMut() -> io::Result<()> + 'static,
+    work: impl FnOnce() -> T,
+) -> T {
+    AT_SYNC.set(Some(Box::new(at_sync)));
+    let done = work();
+    AT_SYNC.set(None);
+    done
+}
+
+/// Says that this thread is about to sync something.
+pub fn wait_for_disk() -> io::Result<()> {
+    AT_SYNC.with_borrow_mut(|at_sync| at_sync.as_mut().map_or(Ok(()), |at_sync| at_sync()))
 }
 
 /// A small file system of its own, to be filled up.

@@ -75,6 +75,7 @@ pub struct FileSet {
     /// Held while a file is made: a writer in need waits for the one under way, because sequence
     /// numbers must go up in the order in which the files are written.
     making: Mutex<()>,
+    /// Never held while the disk is waited for: each batch asks for it, and each fetch.
     state: Mutex<State>,
 }
 
@@ -182,6 +183,26 @@ impl FileSet {
         Ok(())
     }
 
+    /// Writes to the file that is ready. False once the writer has taken it.
+    fn write_zeros(&self, zeros: &Aligned, at: u64) -> io::Result<bool> {
+        // It cannot be taken meanwhile.
+        let _making = self.making.lock();
+        let file = self
+            .state
+            .lock()
+            .prepared
+            .as_ref()
+            .map(|p| p.file.try_clone());
+        let Some(file) = file.transpose()? else {
+            return Ok(false);
+        };
+        file.write_all_at(zeros.as_slice(), at)?;
+        if let Some(prepared) = &mut self.state.lock().prepared {
+            prepared.touched = at + zeros.as_slice().len() as u64;
+        }
+        Ok(true)
+    }
+
     fn create(&self, needed: u64) -> io::Result<ActiveFile> {
         let bytes = self
             .file_bytes
@@ -251,13 +272,16 @@ impl FileSet {
             state.used.drain(..keep).collect::<Vec<_>>()
         };
         for (_, path) in old {
-            let mut state = self.state.lock();
             let size = std::fs::metadata(&path).map(|m| m.len()).unwrap_or(0);
-            if state.spares.len() < SPARES_MAX && size == self.file_bytes {
-                let spare = self.dir.join(format!("{}.spare", state.next_spare));
+            let (spares, number) = {
+                let mut state = self.state.lock();
                 state.next_spare += 1;
+                (state.spares.len(), state.next_spare - 1)
+            };
+            if spares < SPARES_MAX && size == self.file_bytes {
+                let spare = self.dir.join(format!("{number}.spare"));
                 std::fs::rename(&path, &spare)?;
-                state.spares.push(spare);
+                self.state.lock().spares.push(spare);
             } else {
                 blocks::remove_file(&path)?;
             }
@@ -398,15 +422,10 @@ fn prepare_next(journal: &Journal) -> io::Result<()> {
     let mut at = BLOCK as u64;
     while at + ZEROS as u64 <= shared.files.file_bytes && !shared.rolled.lock().closed {
         let began = Instant::now();
-        // Once the writer has taken the file it must not be touched any more.
-        let mut state = shared.files.state.lock();
-        let Some(prepared) = &mut state.prepared else {
+        if !shared.files.write_zeros(&zeros, at)? {
             return Ok(());
-        };
-        prepared.file.write_all_at(zeros.as_slice(), at)?;
+        }
         at += ZEROS as u64;
-        prepared.touched = at;
-        drop(state);
         // Without threads nobody else writes meanwhile.
         if journal.turns.is_none() {
             std::thread::sleep(began.elapsed() * ZEROS_APART);

@@ -1,6 +1,6 @@
 //! Submissions that refer to segments, until these are synced.
 //!
-//! A few threads do that, a part of a segment at a time each, so that the journal's own thread never
+//! Other threads do that, a part of a segment at a time each, so that the journal's own thread never
 //! waits for a large write. What a group submits meanwhile waits behind, as the order of a group's
 //! records is the order of its changes. What gathers during one sync shares the next one.
 //!
@@ -9,20 +9,28 @@
 
 use super::{Elsewhere, Record, Shared, Submission};
 use crate::ids::GroupId;
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, MutexGuard};
+use rustix::process::{Resource, getrlimit};
 use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-/// Syncs under way at a time.
-const THREADS_MAX: usize = 4;
+/// Syncs under way at a time. Those share the flushes of the disk's cache: where each has little to
+/// write, it takes many to keep the disk busy.
+const THREADS_MAX: usize = 32;
 /// Bytes that they have given the disk, apart from a single larger batch. More of them write no more,
 /// and let the journal's own writes wait longer.
 const UNDER_WAY_MAX: u64 = 4 * 1024 * 1024;
 /// What one of them takes, so that there is room for another.
 const PART: u64 = UNDER_WAY_MAX / 2;
+/// Groups that should wait here at most. Each keeps a file open, which cannot be closed for others.
+static GROUPS_MAX: LazyLock<u64> = LazyLock::new(|| {
+    getrlimit(Resource::Nofile)
+        .current
+        .map_or(u64::MAX, |files| files / 4)
+});
 /// A thread that has had nothing to do for so long ends.
 const IDLE: Duration = Duration::from_secs(10);
 
@@ -101,12 +109,15 @@ impl Part {
 
 impl State {
     /// What a thread is to sync next, if there is room for it.
-    fn next(&mut self) -> Option<Part> {
+    fn upcoming(&self) -> Option<Part> {
         let group = *self.due.front()?;
         let part = Part::of(group, self.lines.get(&group)?)?;
-        if self.under_way > 0 && self.under_way + part.bytes() > UNDER_WAY_MAX {
-            return None;
-        }
+        (self.under_way == 0 || self.under_way + part.bytes() <= UNDER_WAY_MAX).then_some(part)
+    }
+
+    /// Takes it.
+    fn next(&mut self) -> Option<Part> {
+        let part = self.upcoming()?;
         self.due.pop_front();
         self.under_way += part.bytes();
         Some(part)
@@ -126,11 +137,8 @@ impl Held {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// How much more than otherwise one group must have to write for a sync of its own to be worth
-    /// it: where there are many already, each waits for all of them, while the journal takes
-    /// everything at once.
-    pub fn crowding(&self) -> usize {
-        1 + self.groups.load(Ordering::Relaxed) / (2 * THREADS_MAX)
+    pub fn is_crowded(&self) -> bool {
+        self.groups.load(Ordering::Relaxed) as u64 >= *GROUPS_MAX
     }
 
     /// Queues `submission` behind what its group has waiting; gives it back where there is nothing.
@@ -205,8 +213,16 @@ pub fn hold(shared: &Arc<Shared>, submission: Submission, elsewhere: Arc<dyn Els
     }
     state.due.push_back(group);
     held.groups.store(state.lines.len(), Ordering::Release);
+    call_thread(shared, state);
+}
+
+/// Has a thread come for the part that is next, if there is room for it. That one calls another.
+fn call_thread(shared: &Arc<Shared>, mut state: MutexGuard<'_, State>) {
+    if state.upcoming().is_none() {
+        return;
+    }
     if state.idle > 0 {
-        held.filled.notify_one();
+        shared.held.filled.notify_one();
     } else if state.threads < THREADS_MAX {
         state.threads += 1;
         drop(state);
@@ -219,7 +235,7 @@ pub fn hold(shared: &Arc<Shared>, submission: Submission, elsewhere: Arc<dyn Els
     }
 }
 
-fn work(shared: &Shared) {
+fn work(shared: &Arc<Shared>) {
     let held = &shared.held;
     let mut state = held.state.lock();
     loop {
@@ -234,10 +250,7 @@ fn work(shared: &Shared) {
             }
             continue;
         };
-        if state.idle > 0 && !state.due.is_empty() {
-            held.filled.notify_one();
-        }
-        drop(state);
+        call_thread(shared, state);
         sync(&*part.file, part.range.clone());
         state = held.state.lock();
         state.under_way -= part.bytes();

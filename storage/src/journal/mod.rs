@@ -368,10 +368,10 @@ impl Journal {
         }
     }
 
-    /// Times the usual bytes that a group should have to write before it uses
-    /// [`Journal::submit_after`]; 1 or more.
-    pub fn crowding(&self) -> usize {
-        self.shared.held.crowding()
+    /// Whether so many groups wait for their segments that others should do without
+    /// [`Journal::submit_after`].
+    pub fn is_crowded(&self) -> bool {
+        self.shared.held.is_crowded()
     }
 
     /// The folder that holds the journal's and those of the partitions.

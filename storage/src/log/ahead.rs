@@ -12,7 +12,7 @@ use super::append::{Accepted, fits_offsets, place};
 use super::files::DirSync;
 use super::presence::Presence;
 use super::segment::Segment;
-use super::write::{Caching, forget, sync_range};
+use super::write::Caching;
 use super::{PartitionLog, Writer};
 use crate::batch::BatchHeader;
 use crate::blocks::SharedFile;
@@ -27,9 +27,12 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 /// Batches that go the other way after a wrong guess: what made it wrong may happen again soon.
 const PAUSE: u32 = 1000;
+/// Pause while no more files can be opened.
+const FILES_RETRY: Duration = Duration::from_millis(100);
 
 /// What a batch that is not applied yet will add to the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -296,11 +299,22 @@ impl PartitionLog {
 
     /// What becomes of the pages that are written.
     pub(super) fn caching(&self) -> Caching {
-        if self.is_read() {
+        // Every replica reads its own log to compact it.
+        if self.is_read() || self.config.read().compact {
             Caching::Keep
         } else {
             Caching::Drop
         }
+    }
+
+    /// The same for a sync of all that is published, of which readers have to know.
+    pub(super) fn caching_of_all(&self) -> Caching {
+        let caching = self.caching();
+        if caching == Caching::Drop {
+            self.dropped_below
+                .fetch_max(self.log_end_offset(), Ordering::Relaxed);
+        }
+        caching
     }
 
     /// Entries with a greater index are truncated: others come in their place.
@@ -420,15 +434,15 @@ impl Elsewhere for SegmentFile {
     }
 
     fn sync(&self, range: Range<u64>) -> Result<(), StorageError> {
-        let synced = sync_range(&self.file, range.clone());
-        synced.map_err(|e| StorageError::io(self.segment.path(), e))?;
-        if self.caching == Caching::Drop {
-            forget(&self.file, range);
-        }
-        match self.presence.hold() {
-            Ok(_there) => self.dir_sync.sync(),
-            // Deleted: nobody wants to find it.
-            Err(_) => Ok(()),
+        self.segment.sync_ahead(&self.file, range, self.caching)?;
+        loop {
+            match self.presence.hold().and_then(|_there| self.dir_sync.sync()) {
+                // Deleted: nobody wants to find it.
+                Err(StorageError::Closed { .. }) => return Ok(()),
+                // The folder is one more file to open.
+                Err(StorageError::DiskFull { .. }) => std::thread::sleep(FILES_RETRY),
+                synced => return synced,
+            }
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::checkpoint::LogState;
 use super::transactions::OpenTransactions;
-use super::{PartitionLog, Writer, files};
+use super::{PartitionLog, Writer};
 use crate::batch::{BatchHeader, batch_crc, rebuild};
 use crate::error::StorageError;
 use crate::ids::{LeaderEpoch, Offset};
@@ -82,7 +82,7 @@ impl PartitionLog {
 
     /// Drops everything and goes on at `offset`.
     fn restart_at(&self, writer: &mut Writer, offset: Offset) -> Result<(), StorageError> {
-        files::mark_log_start(&self.dir, offset)?;
+        self.mark_start(offset)?;
         self.dir_sync.need();
         if let Some(before) = &mut writer.before_copy {
             before.forget_segments();

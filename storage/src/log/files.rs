@@ -12,7 +12,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Replaces a file as a whole: after a crash it holds the old or the new bytes.
 pub fn replace(path: &Path, bytes: &[u8]) -> Result<(), StorageError> {
-    replace_after(path, bytes, File::sync_data)
+    replace_after(path, bytes, sync_data)
+}
+
+/// Makes a file's bytes durable.
+pub fn sync_data(file: &File) -> std::io::Result<()> {
+    #[cfg(test)]
+    crate::test_disk::wait_for_disk()?;
+    file.sync_data()
 }
 
 /// Replaces a file that nothing here reads: whoever looks sees the old or the new bytes, but after
@@ -129,6 +136,8 @@ pub fn named_by_offset(dir: &Path, suffix: &str) -> Result<Vec<(Offset, PathBuf)
 
 /// Makes new and removed names of a folder durable.
 pub fn sync_dir(dir: &Path) -> Result<(), StorageError> {
+    #[cfg(test)]
+    crate::test_disk::wait_for_disk().map_err(|e| StorageError::io(dir, e))?;
     File::open(dir)
         .and_then(|d| d.sync_all())
         .map_err(|e| StorageError::io(dir, e))

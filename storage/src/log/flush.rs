@@ -5,6 +5,7 @@ use super::epochs::LeaderEpochs;
 use super::files::{self, DirSync};
 use super::presence::Presence;
 use super::segment::Segment;
+use super::write::Caching;
 use super::{PartitionLog, Writer};
 use crate::error::StorageError;
 use prost::Message as _;
@@ -19,6 +20,7 @@ pub struct FlushTicket {
     state: LogState,
     segments: Vec<Arc<Segment>>,
     active: Option<Arc<Segment>>,
+    caching: Caching,
     /// So small a log gets no files that only people and their tools read: of thousands of them,
     /// most of what a checkpoint costs would be that.
     is_small: bool,
@@ -38,6 +40,7 @@ impl PartitionLog {
     pub fn begin_flush(&self) -> Result<FlushTicket, StorageError> {
         self.check_open()?;
         let writer = self.writer.lock();
+        let caching = self.caching_of_all();
         let segments = self.segments.read();
         let active = segments.last().cloned();
         // Half a copy has no applied index: a checkpoint stands for what was there before it.
@@ -54,6 +57,7 @@ impl PartitionLog {
                 .collect(),
             is_small: segments.len() == 1 && active.as_ref().is_some_and(|a| a.is_small()),
             active,
+            caching,
             epochs: writer
                 .epochs_dirty
                 .swap(false, Ordering::AcqRel)
@@ -109,7 +113,7 @@ impl FlushTicket {
     fn sync(&self) -> Result<(), StorageError> {
         let _there = self.presence.hold()?;
         for segment in &self.segments {
-            segment.sync()?;
+            segment.sync(self.caching)?;
             let written = self
                 .active
                 .as_ref()

@@ -5,10 +5,12 @@
 //! segment being written live in memory and go to disk with the segment's sync, once there are
 //! many; those of closed segments are dropped from memory and read back when needed.
 
+use super::files::sync_data;
 use super::segment::file_name;
 use crate::error::StorageError;
 use crate::ids::Offset;
-use std::fs::OpenOptions;
+use parking_lot::{RwLock, RwLockUpgradableReadGuard};
+use std::fs::{File, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
@@ -236,16 +238,44 @@ impl SegmentIndex {
     }
 
     /// Whether the files should be made durable with the segment.
-    pub fn is_due(&self) -> bool {
+    fn is_due(&self) -> bool {
         let written = self.persisted_offsets.checked_sub(1);
         let written = written.map_or(0, |last| u64::from(self.offsets[last].position));
         let unsynced = self.unsynced && self.persisted_offsets > 0;
         self.sealed || unsynced || self.last_position() - written >= UNINDEXED_MAX
     }
 
-    /// Writes entries not yet in the files, and syncs the files if asked to. Costs nothing when
-    /// there are none.
-    pub fn persist(&mut self, sync: bool) -> Result<(), StorageError> {
+    /// Makes the files durable if they are due; for one caller at a time. The lock is free while the
+    /// disk is waited for: every append and every read needs it.
+    pub fn sync_if_due(index: &RwLock<SegmentIndex>) -> Result<(), StorageError> {
+        let mut locked = index.write();
+        if !locked.is_due() {
+            return Ok(());
+        }
+        let (offsets, times) = (locked.persisted_offsets, locked.persisted_times);
+        let written = locked.write_new(true);
+        drop(locked);
+        let sync = |(path, file): (PathBuf, File)| {
+            sync_data(&file).map_err(|e| StorageError::io(&path, e))
+        };
+        let synced = written.and_then(|files| files.into_iter().try_for_each(sync));
+        synced.inspect_err(|_| {
+            // Pages that failed may count as clean: they are written again.
+            let mut locked = index.write();
+            locked.persisted_offsets = locked.persisted_offsets.min(offsets);
+            locked.persisted_times = locked.persisted_times.min(times);
+            locked.unsynced = true;
+        })
+    }
+
+    /// Writes entries not yet in the files. Costs nothing when there are none.
+    pub fn persist(&mut self) -> Result<(), StorageError> {
+        self.write_new(false).map(drop)
+    }
+
+    /// The same, and gives the files to a caller that will `sync` them.
+    fn write_new(&mut self, sync: bool) -> Result<Vec<(PathBuf, File)>, StorageError> {
+        let mut files = Vec::new();
         let mut bytes = Vec::new();
         for entry in &self.offsets[self.persisted_offsets..] {
             bytes.extend_from_slice(&entry.relative.to_be_bytes());
@@ -253,7 +283,10 @@ impl SegmentIndex {
         }
         let at = self.persisted_offsets * OFFSET_ENTRY_BYTES;
         if self.must_write(&self.offset_path, &bytes, at, sync) {
-            append(&self.offset_path, &bytes, at, sync)?;
+            files.push((
+                self.offset_path.clone(),
+                append(&self.offset_path, &bytes, at)?,
+            ));
         }
         self.persisted_offsets = self.offsets.len();
         bytes.clear();
@@ -263,11 +296,11 @@ impl SegmentIndex {
         }
         let at = self.persisted_times * TIME_ENTRY_BYTES;
         if self.must_write(&self.time_path, &bytes, at, sync) {
-            append(&self.time_path, &bytes, at, sync)?;
+            files.push((self.time_path.clone(), append(&self.time_path, &bytes, at)?));
         }
         self.persisted_times = self.times.len();
         self.unsynced = !sync;
-        Ok(())
+        Ok(files)
     }
 
     /// Whether a file has to be touched: there is something new, something to sync, or what is
@@ -280,8 +313,18 @@ impl SegmentIndex {
 }
 
 impl SegmentIndex {
-    /// Writes the files of a closed segment: after a crash each is whole or not there at all.
-    pub fn write_whole(&mut self) -> Result<(), StorageError> {
+    /// Writes the files of a closed segment: after a crash each is whole or not there at all. It
+    /// can be read meanwhile.
+    pub fn write_whole(index: &RwLock<SegmentIndex>) -> Result<(), StorageError> {
+        let index = index.upgradable_read();
+        index.replace_files()?;
+        let mut index = RwLockUpgradableReadGuard::upgrade(index);
+        index.persisted_offsets = index.offsets.len();
+        index.persisted_times = index.times.len();
+        Ok(())
+    }
+
+    fn replace_files(&self) -> Result<(), StorageError> {
         let mut bytes = Vec::with_capacity(self.offsets.len() * OFFSET_ENTRY_BYTES);
         for entry in &self.offsets {
             bytes.extend_from_slice(&entry.relative.to_be_bytes());
@@ -294,10 +337,7 @@ impl SegmentIndex {
             bytes.extend_from_slice(&entry.timestamp.to_be_bytes());
             bytes.extend_from_slice(&entry.relative.to_be_bytes());
         }
-        super::files::replace(&self.time_path, &bytes)?;
-        self.persisted_offsets = self.offsets.len();
-        self.persisted_times = self.times.len();
-        Ok(())
+        super::files::replace(&self.time_path, &bytes)
     }
 }
 
@@ -324,15 +364,15 @@ fn cut(path: &Path, bytes: usize, kept: usize) -> Result<(), StorageError> {
 }
 
 /// Writes at `at`; at 0 the file is made anew.
-fn append(path: &Path, bytes: &[u8], at: usize, sync: bool) -> Result<(), StorageError> {
-    let write = || -> std::io::Result<()> {
+pub(super) fn append(path: &Path, bytes: &[u8], at: usize) -> Result<File, StorageError> {
+    let write = || -> std::io::Result<File> {
         let file = if at == 0 {
-            std::fs::File::create(path)?
+            File::create(path)?
         } else {
             OpenOptions::new().write(true).open(path)?
         };
         file.write_all_at(bytes, at as u64)?;
-        if sync { file.sync_data() } else { Ok(()) }
+        Ok(file)
     };
     write().map_err(|e| StorageError::io(path, e))
 }

@@ -7,7 +7,7 @@
 //! repeated batches, `transactions` knows which transactions are open and `txn_index` which were
 //! aborted, `epochs` knows the leader epochs, `shares` how far share groups are, `flush` makes it
 //! durable, `catch_up` copies it from another replica, `mend` replaces what the disk has damaged,
-//! `compaction` gives up records that later ones replace.
+//! `start` gives up old records, `compaction` those that later ones replace.
 
 mod ahead;
 mod append;
@@ -34,6 +34,8 @@ mod seek;
 mod segment;
 mod shares;
 mod slice;
+mod start;
+mod synced;
 mod transactions;
 mod txn_index;
 mod window;
@@ -105,6 +107,8 @@ pub struct PartitionLog {
     /// By base offset; the last one is being written.
     segments: RwLock<Vec<Arc<Segment>>>,
     start: AtomicI64,
+    /// The last start that this process has noted in the folder. Taken within `writer`, or alone.
+    marked_start: Mutex<Offset>,
     end: AtomicI64,
     /// First offset of the earliest open transaction, or [`NONE_OPEN`].
     first_open: AtomicI64,
@@ -205,6 +209,7 @@ impl PartitionLog {
             dir_sync: Arc::new(DirSync::needed(dir)),
             segments: RwLock::new(segments),
             start: AtomicI64::new(start),
+            marked_start: Mutex::new(0),
             end: AtomicI64::new(end),
             config: RwLock::new(config),
             presence: Arc::new(Presence::new(dir)),
@@ -313,96 +318,6 @@ impl PartitionLog {
         writer.shares.groups().map(str::to_owned).collect()
     }
 
-    /// Moves the log start forward; segments wholly below it are removed, at the end of the log
-    /// also the one being written. Going back or past the end is ignored: the start never goes
-    /// back. What was removed stays removed after a crash, and an older checkpoint can still be
-    /// opened.
-    pub fn set_log_start_offset(&self, offset: Offset) -> Result<(), StorageError> {
-        let _there = self.presence.hold()?;
-        let mut writer = self.writer.lock();
-        if offset <= self.log_start_offset() || offset > self.log_end_offset() {
-            return Ok(());
-        }
-        let active_bytes = self.segments.read().last().map_or(0, |s| s.bytes());
-        if offset == self.log_end_offset() && active_bytes > 0 {
-            self.roll(0);
-        }
-        if !writer.swapping && self.count_below(offset) > 0 {
-            // Before anything changes: this may fail.
-            files::mark_log_start(&self.dir, offset)?;
-        }
-        self.start.store(offset, Ordering::Release);
-        writer.epochs.trim_front(offset);
-        writer.epochs_dirty.store(true, Ordering::Release);
-        if writer.swapping {
-            // Compaction is renaming files; it removes what has to go when it is done.
-            return Ok(());
-        }
-        self.remove_below_start(&mut writer)
-    }
-
-    /// Segments wholly below `offset`. A segment ends where the next one begins; the last one
-    /// stays.
-    fn count_below(&self, offset: Offset) -> usize {
-        let segments = self.segments.read();
-        let pairs = segments.windows(2);
-        pairs
-            .take_while(|pair| pair[1].base_offset <= offset)
-            .count()
-    }
-
-    /// Removes segments wholly below the log start; under the writer's lock.
-    fn remove_below_start(&self, writer: &mut Writer) -> Result<(), StorageError> {
-        let start = self.log_start_offset();
-        let count = self.count_below(start);
-        if count == 0 {
-            return Ok(());
-        }
-        files::mark_log_start(&self.dir, start)?;
-        self.dir_sync.need();
-        let removed: Vec<Arc<Segment>> = self.segments.write().drain(..count).collect();
-        for segment in removed {
-            self.give_up(writer, segment)?;
-        }
-        Ok(())
-    }
-
-    /// Where the log would start if retention were applied now: only whole segments are given up,
-    /// as in Kafka also the one being written if nothing else is left. Negative limits mean
-    /// none.
-    pub fn retention_candidate(
-        &self,
-        now_ms: i64,
-        retention_ms: i64,
-        retention_bytes: i64,
-    ) -> Option<Offset> {
-        let segments = self.segments.read();
-        let mut excess = match u64::try_from(retention_bytes) {
-            Ok(limit) => segments
-                .iter()
-                .map(|s| s.bytes())
-                .sum::<u64>()
-                .saturating_sub(limit),
-            Err(_) => 0,
-        };
-        let mut start = None;
-        let ends = segments.iter().skip(1).map(|s| s.base_offset);
-        for (segment, end) in segments.iter().zip(ends.chain([self.log_end_offset()])) {
-            let age_ms = now_ms.saturating_sub(segment.retention_timestamp());
-            let too_old = retention_ms >= 0 && age_ms > retention_ms;
-            let too_much = excess >= segment.bytes() && excess > 0;
-            if !segment.is_on_disk() || !(too_old || too_much) {
-                break;
-            }
-            excess = excess.saturating_sub(segment.bytes());
-            start = Some(end);
-        }
-        // Consumers of committed records have not seen what comes later.
-        start
-            .map(|s| s.min(self.last_stable_offset()))
-            .filter(|s| *s > self.log_start_offset())
-    }
-
     /// Closes the files of all that is synced; they are opened again when they are needed.
     pub fn close_files(&self) {
         self.segments.read().iter().for_each(|s| s.close_file());
@@ -423,7 +338,7 @@ impl PartitionLog {
                 .collect()
         };
         for segment in &open {
-            segment.sync()?;
+            segment.sync(self.caching_of_all())?;
             segment.close_file();
         }
         Ok(!open.is_empty())

@@ -193,6 +193,6 @@ impl Segment {
         }
         self.mark_written();
         *index = made;
-        index.persist(false)
+        index.persist()
     }
 }

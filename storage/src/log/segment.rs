@@ -5,10 +5,11 @@
 //! is ever touched. [`super::seek`] finds the batches in it.
 
 use super::index::{OffsetEntry, SegmentIndex, TimeEntry, UNINDEXED_MAX};
+use super::synced::Synced;
 use super::txn_index::TxnIndex;
 use super::window::{View, Windows};
-use super::write::{sync_range, write_all};
-use super::write_back::WriteBack;
+use super::write::{Caching, forget, page_of, sync_range, write_all};
+use super::write_back::{WriteBack, send_soon};
 use crate::batch::BatchHeader;
 use crate::blocks::SharedFile;
 use crate::error::StorageError;
@@ -16,6 +17,7 @@ use crate::ids::Offset;
 use parking_lot::{Mutex, RwLock};
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
@@ -65,6 +67,7 @@ pub struct Segment {
     dirty: AtomicBool,
     /// Held while a sync is under way.
     syncing: Mutex<()>,
+    synced: Mutex<Synced>,
     behind: Behind,
     write_back: WriteBack,
     /// When it was made, or after a restart, when it was last written.
@@ -90,6 +93,7 @@ impl Segment {
             max_timestamp: AtomicI64::new(-1),
             dirty: AtomicBool::new(false),
             syncing: Mutex::new(()),
+            synced: Mutex::default(),
             behind: Behind::default(),
             write_back: WriteBack::default(),
             created_ms,
@@ -145,6 +149,7 @@ impl Segment {
             txn_index: RwLock::new(TxnIndex::empty(dir, base_offset)),
             dirty: AtomicBool::new(false),
             syncing: Mutex::new(()),
+            synced: Mutex::default(),
             behind: Behind::default(),
             write_back: WriteBack::default(),
             created_ms,
@@ -157,7 +162,7 @@ impl Segment {
             segment.seal();
         } else if !intact {
             // The files that were thrown away must not be there the next time.
-            segment.index.write().persist(false)?;
+            segment.index.write().persist()?;
         }
         Ok(segment)
     }
@@ -270,8 +275,10 @@ impl Segment {
         let written = self.write_at(slices, self.bytes());
         match written {
             Ok(end) => {
-                let file = self.file()?;
-                self.write_back.written(&file, end);
+                self.synced.lock().note_appended(end);
+                if let Some(part) = self.write_back.written(end - self.bytes(), end) {
+                    send_soon(&self.file()?, part);
+                }
             }
             Err(_) if self.written_end() <= self.bytes() => {
                 // What was half written must not be taken for records once the segment is
@@ -429,26 +436,52 @@ impl Segment {
         }
     }
 
-    /// Makes everything published before the call durable, indexes included.
-    pub fn sync(&self) -> Result<(), StorageError> {
+    /// Makes durable what was written ahead to `part` of its `file`.
+    pub fn sync_ahead(
+        &self,
+        file: &File,
+        part: Range<u64>,
+        caching: Caching,
+    ) -> Result<(), StorageError> {
+        let follows = part.start <= self.bytes() || self.synced.lock().goes_on_at(part.start);
+        sync_range(file, part.clone()).map_err(|e| StorageError::io(&self.path, e))?;
+        if caching == Caching::Drop {
+            // Otherwise a batch before it is still to be written to its first page.
+            let from = if follows {
+                page_of(part.start)
+            } else {
+                part.start
+            };
+            forget(file, from..part.end);
+        }
+        self.synced.lock().note_ahead(part);
+        Ok(())
+    }
+
+    /// Makes everything published before the call durable, indexes included. Nobody who writes or
+    /// reads meanwhile waits for that.
+    pub fn sync(&self, caching: Caching) -> Result<(), StorageError> {
         let _syncing = self.syncing.lock();
         if !self.dirty.swap(false, Ordering::AcqRel) {
             return Ok(());
         }
-        let sync = || {
-            let (file, end) = (self.file()?, self.bytes());
-            // What lies behind the end goes to the disk when the journal is to refer to it.
-            sync_range(&file, 0..end).map_err(|e| StorageError::io(&self.path, e))?;
-            self.write_back.synced(end);
-            {
-                let mut index = self.index.write();
-                if index.is_due() {
-                    index.persist(true)?;
-                }
-            }
-            self.txn_index.write().persist()
-        };
-        sync().inspect_err(|_| self.dirty.store(true, Ordering::Release))
+        self.sync_batches(caching)
+            .and_then(|()| SegmentIndex::sync_if_due(&self.index))
+            .and_then(|()| TxnIndex::sync(&self.txn_index))
+            .inspect_err(|_| self.mark_written())
+    }
+
+    fn sync_batches(&self, caching: Caching) -> Result<(), StorageError> {
+        // What lies behind the end goes to the disk when the journal is to refer to it.
+        let (file, end) = (self.file()?, self.bytes());
+        let missing = self.synced.lock().missing(end);
+        sync_range(&file, missing.clone()).map_err(|e| StorageError::io(&self.path, e))?;
+        if caching == Caching::Drop {
+            forget(&file, page_of(missing.start)..end);
+        }
+        self.synced.lock().note_all(end);
+        self.write_back.synced(end);
+        Ok(())
     }
 
     /// Ends writing: the last timestamp goes into the time index, as in Kafka, and the index files
@@ -461,7 +494,7 @@ impl Segment {
         let mut index = self.index.write();
         index.seal();
         self.mark_written();
-        if let Err(error) = index.persist(false) {
+        if let Err(error) = index.persist() {
             tracing::debug!("index of a closed segment, tried again with its sync: {error}");
         }
     }

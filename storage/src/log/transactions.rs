@@ -3,7 +3,7 @@
 use super::PartitionLog;
 use super::producers::Producers;
 use super::segment::Segment;
-use super::txn_index::AbortedTransaction;
+use super::txn_index::{AbortedTransaction, TxnIndex};
 use crate::batch::{BatchHeader, EndTxnMarker};
 use crate::error::StorageError;
 use crate::ids::{Offset, ProducerId};
@@ -178,9 +178,8 @@ pub(super) fn rebuild_index(segments: &[Arc<Segment>], which: usize) -> Result<(
             position += size;
         }
         if i == which {
-            let mut index = segment.txn_index.write();
-            index.replace(entries);
-            index.persist()?;
+            segment.txn_index.write().replace(entries);
+            TxnIndex::sync(&segment.txn_index)?;
         }
     }
     Ok(())

@@ -5,11 +5,13 @@
 //! Entries are in the order of the markers. Those of the segment being written live in memory and
 //! go to disk with the segment's sync; those of closed segments are read back when needed.
 
+use super::files::sync_data;
+use super::index::append;
 use super::segment::file_name;
 use crate::error::StorageError;
 use crate::ids::{Offset, ProducerId};
-use std::fs::{File, OpenOptions};
-use std::os::unix::fs::FileExt;
+use parking_lot::RwLock;
+use std::fs::OpenOptions;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -58,6 +60,8 @@ pub struct TxnIndex {
     count: usize,
     persisted: usize,
     closed: bool,
+    /// The entries cannot be read back from the file.
+    held: bool,
 }
 
 impl TxnIndex {
@@ -68,6 +72,7 @@ impl TxnIndex {
             count: 0,
             persisted: 0,
             closed: false,
+            held: false,
         }
     }
 
@@ -130,6 +135,7 @@ impl TxnIndex {
             count: entries.len(),
             persisted: entries.len(),
             closed: true,
+            held: false,
             entries: entries.is_empty().then(Arc::default),
         };
         (index, bytes)
@@ -171,6 +177,7 @@ impl TxnIndex {
     pub fn hold(&mut self) -> Result<(), StorageError> {
         let entries = self.entries()?;
         self.entries = Some(entries);
+        self.held = true;
         Ok(())
     }
 
@@ -181,33 +188,29 @@ impl TxnIndex {
     }
 
     fn forget_persisted(&mut self) {
-        if self.closed && self.persisted == self.count && self.count > 0 {
+        if self.closed && !self.held && self.persisted == self.count && self.count > 0 {
             self.entries = None;
         }
     }
 
-    /// Writes entries not yet in the file and syncs it. A segment without entries has no file.
-    pub fn persist(&mut self) -> Result<(), StorageError> {
-        let Some(entries) = &self.entries else {
-            return Ok(());
-        };
-        if self.persisted < entries.len() {
-            let fresh = &entries[self.persisted..];
-            let bytes: Vec<u8> = fresh.iter().flat_map(AbortedTransaction::bytes).collect();
-            let at = self.persisted * ENTRY_BYTES;
-            let write = || -> std::io::Result<()> {
-                let file = if at == 0 {
-                    File::create(&self.path)?
-                } else {
-                    OpenOptions::new().write(true).open(&self.path)?
-                };
-                file.write_all_at(&bytes, at as u64)?;
-                file.sync_data()
+    /// Writes entries not yet in the file and syncs it, with the lock free; for one caller at a time.
+    /// A segment without entries has no file.
+    pub fn sync(index: &RwLock<TxnIndex>) -> Result<(), StorageError> {
+        let (file, count) = {
+            let index = index.read();
+            let fresh = index.entries.as_ref().map(|all| &all[index.persisted..]);
+            let Some(fresh @ [_, ..]) = fresh else {
+                return Ok(());
             };
-            write().map_err(|e| StorageError::io(&self.path, e))?;
-            self.persisted = entries.len();
-        }
-        self.forget_persisted();
+            let bytes: Vec<u8> = fresh.iter().flat_map(AbortedTransaction::bytes).collect();
+            let at = index.persisted * ENTRY_BYTES;
+            (append(&index.path, &bytes, at)?, index.count)
+        };
+        let synced = sync_data(&file);
+        let mut index = index.write();
+        synced.map_err(|e| StorageError::io(&index.path, e))?;
+        index.persisted = count;
+        index.forget_persisted();
         Ok(())
     }
 }

@@ -256,3 +256,49 @@ fn a_disk_is_given_little_at_a_time() {
     assert!((1..=4).contains(&most(&under_way.most)));
     journal.close();
 }
+
+/// Its sync ends when the gate is open.
+struct Gated {
+    begun: std::sync::mpsc::Sender<()>,
+    gate: Arc<parking_lot::RwLock<()>>,
+}
+
+impl Elsewhere for Gated {
+    fn id(&self) -> usize {
+        std::ptr::from_ref(self) as usize
+    }
+
+    fn sync(&self, _range: Range<u64>) -> Result<(), StorageError> {
+        let _ = self.begun.send(());
+        drop(self.gate.read());
+        Ok(())
+    }
+}
+
+#[test]
+fn small_parts_of_many_segments_are_synced_at_once() {
+    let dir = scratch();
+    let (journal, _) = open(&dir.path().join("journal"));
+    let (records, _) = written(dir.path(), 1);
+    let [Record::Reference { entry, .. }] = &records[..] else {
+        panic!("one reference");
+    };
+    let gate = Arc::new(parking_lot::RwLock::new(()));
+    let closed = gate.write();
+    let (begun, under_way) = std::sync::mpsc::channel();
+    for group in (1..=100).map(GroupId) {
+        let (begun, gate, entry) = (begun.clone(), gate.clone(), entry.clone());
+        let records = vec![Record::Reference { group, entry }];
+        journal.submit_after(Arc::new(Gated { begun, gate }), records, None);
+    }
+    for count in 0..32 {
+        let next = under_way.recv_timeout(std::time::Duration::from_secs(20));
+        assert!(next.is_ok(), "only {count} at once");
+    }
+    assert!(!journal.is_crowded());
+    assert_eq!(journal.metrics().referred_bytes, 0, "none is synced");
+    drop(closed);
+    assert!(journal.sync_barrier());
+    assert_eq!(journal.metrics().referred_bytes, 100 * entry.body_bytes());
+    journal.close();
+}

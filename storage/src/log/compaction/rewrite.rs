@@ -11,7 +11,7 @@ use crate::ids::Offset;
 use crate::log::config::LogConfig;
 use crate::log::segment::{Segment, file_name, remove_files};
 use crate::log::txn_index::TxnIndex;
-use crate::log::write_back::WriteBack;
+use crate::log::write_back::{WriteBack, send};
 use crate::log::{PartitionLog, files};
 use std::collections::HashSet;
 use std::fs::File;
@@ -72,7 +72,9 @@ impl CleanedSegment {
             .index_batch(header, self.bytes, self.index_interval);
         self.bytes += batch.len() as u64;
         let written = self.bytes - self.file.buffer().len() as u64;
-        self.write_back.written(self.file.get_ref(), written);
+        if let Some(part) = self.write_back.written(batch.len() as u64, written) {
+            send(self.file.get_ref(), part);
+        }
         self.next_offset = header.last_offset() + 1;
         if header.is_control() && header.record_count > 0 {
             self.markers.insert(header.last_offset());

@@ -17,6 +17,7 @@ use crate::batch::BatchHeader;
 use crate::error::StorageError;
 use crate::ids::Offset;
 use crate::log::files::{named_by_offset, sync_dir};
+use crate::log::index::SegmentIndex;
 use crate::log::segment::{Segment, file_name, remove_files};
 use crate::log::{PartitionLog, list_segments};
 use std::fs::File;
@@ -84,7 +85,7 @@ impl PartitionLog {
         }
         drop(writer);
         if renamed.is_ok()
-            && let Err(error) = new.index.write().write_whole()
+            && let Err(error) = SegmentIndex::write_whole(&new.index)
         {
             tracing::warn!("indexes of a compacted segment, built at the next start: {error}");
         }

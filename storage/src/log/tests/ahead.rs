@@ -488,15 +488,7 @@ fn what_comes_between_synced_batches_is_synced_as_well() {
     let dir = scratch();
     let log = open(dir.path(), None);
     let bytes = Sample::of(2, 60, 1_000).build();
-    let apply = |index| {
-        let batch = AppendBatch {
-            bytes: bytes.clone(),
-            index,
-            leader_epoch: 1,
-            origin: BatchOrigin::Client,
-        };
-        log.append(&[batch]).expect("appended");
-    };
+    let apply = |index| apply_entry(&log, index, &bytes);
     apply(1);
     flush(&log);
     let disk = DiskCopy::of(dir.path());

@@ -2,6 +2,7 @@
 
 mod ahead;
 mod append;
+mod cache;
 mod catch_up;
 mod compaction;
 mod compaction_transactions;
@@ -16,10 +17,12 @@ mod read;
 mod readable;
 mod retention;
 mod shares;
+mod syncs;
 mod transactions;
 
 use super::{
-    AppendBatch, AppendOutcome, BatchOrigin, FlushTicket, LogConfig, PartitionLog, Stretch,
+    AheadBatch, AppendBatch, AppendOutcome, BatchOrigin, FlushTicket, LogConfig, PartitionLog,
+    Pending, Stretch,
 };
 use crate::batch::samples::Sample;
 use crate::batch::{BatchHeader, batch_crc};
@@ -73,6 +76,34 @@ fn append_all(log: &PartitionLog, batches: &[(Bytes, LeaderEpoch)]) -> Vec<Appen
 
 fn append(log: &PartitionLog, sample: &Sample, epoch: LeaderEpoch) -> AppendOutcome {
     append_all(log, &[(sample.build(), epoch)])[0]
+}
+
+/// Writes the batch of entry `index` ahead, behind `pending` others of its size, and syncs it.
+fn sync_ahead(log: &PartitionLog, index: u64, pending: u64, bytes: &Bytes) {
+    let pending = (index - pending..index).map(|at| Pending::of(at, bytes).expect("a header"));
+    let batch = AheadBatch {
+        index,
+        leader_epoch: 1,
+        bytes: bytes.clone(),
+        write: true,
+    };
+    let written = log.write_ahead(&pending.collect::<Vec<_>>(), &[batch]);
+    let written = written.expect("written");
+    let from = written.positions[0].expect("a position");
+    written
+        .file
+        .sync(from..from + bytes.len() as u64)
+        .expect("synced");
+}
+
+fn apply_entry(log: &PartitionLog, index: u64, bytes: &Bytes) {
+    let batch = AppendBatch {
+        bytes: bytes.clone(),
+        index,
+        leader_epoch: 1,
+        origin: BatchOrigin::Client,
+    };
+    log.append(&[batch]).expect("appended");
 }
 
 fn appended(base_offset: Offset, last_offset: Offset) -> AppendOutcome {

@@ -1,0 +1,64 @@
+//! What a replica leaves in the page cache.
+
+use super::*;
+use crate::test_disk::{cached, on_disk};
+use std::fs::File;
+use std::ops::Range;
+
+/// A log with one batch, and that batch.
+fn begun(dir: &Path, leads: bool, compact: bool) -> (PartitionLog, Bytes) {
+    let config = LogConfig {
+        compact,
+        ..LogConfig::default()
+    };
+    let log = open_with(dir, config, None).expect("the log opens");
+    log.set_leads(leads);
+    let batch = Sample::of(1, 100_000, 1).build();
+    apply_entry(&log, 1, &batch);
+    flush(&log);
+    (log, batch)
+}
+
+fn pages(log: &PartitionLog, part: Range<u64>) -> Option<u64> {
+    let file = File::open(&log.segments()[0].path).expect("the segment");
+    cached(&file, part).map(|pages| pages.all)
+}
+
+#[test]
+fn a_checkpoint_lets_go_of_pages_that_nobody_reads() {
+    for (leads, compact) in [(false, false), (true, false), (false, true)] {
+        let Some(dir) = on_disk() else { return };
+        let (log, batch) = begun(dir.path(), leads, compact);
+        (2..=4).for_each(|index| apply_entry(&log, index, &batch));
+        flush(&log);
+        let Some(left) = pages(&log, 200_000..300_000) else {
+            return;
+        };
+        assert_eq!(left > 0, leads || compact, "{leads}, {compact}");
+        assert_eq!(log.may_have_left_cache(2), left == 0);
+        assert_eq!(pages(&log, 0..1), Some(1), "all that a small log has");
+    }
+}
+
+#[test]
+fn a_page_that_the_next_write_begins_in_is_not_forgotten() {
+    let Some(dir) = on_disk() else { return };
+    let (log, batch) = begun(dir.path(), false, false);
+    let size = batch.len() as u64;
+    for index in 2..=4 {
+        sync_ahead(&log, index, index - 2, &batch);
+        let Some(left) = pages(&log, size..index * size) else {
+            return;
+        };
+        assert_eq!(left, 1, "the last page");
+    }
+}
+
+#[test]
+fn a_page_that_an_earlier_batch_will_end_in_is_not_forgotten() {
+    let Some(dir) = on_disk() else { return };
+    let (log, batch) = begun(dir.path(), false, false);
+    sync_ahead(&log, 3, 1, &batch);
+    let from = 2 * batch.len() as u64;
+    assert_ne!(pages(&log, from..from + 1), Some(0));
+}
