@@ -226,11 +226,16 @@ fn call_thread(shared: &Arc<Shared>, mut state: MutexGuard<'_, State>) {
     } else if state.threads < THREADS_MAX {
         state.threads += 1;
         drop(state);
-        let shared = shared.clone();
+        let its = shared.clone();
         let thread = std::thread::Builder::new().name("segment-sync".to_owned());
-        if let Err(error) = thread.spawn(move || work(&shared)) {
-            tracing::error!("cannot start a thread that syncs segments: {error}");
-            std::process::abort();
+        if let Err(error) = thread.spawn(move || work(&its)) {
+            let mut state = shared.held.state.lock();
+            state.threads -= 1;
+            // Fewer will do.
+            if state.threads == 0 {
+                tracing::error!("cannot start a thread that syncs segments: {error}");
+                std::process::abort();
+            }
         }
     }
 }
