@@ -13,12 +13,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use tidelog_replication::{Partition, Role};
-use tidelog_storage::log::PartitionLog;
+use tidelog_storage::log::{INDEX_STEP_MAX, PartitionLog};
 use tokio::sync::watch;
 use uuid::Uuid;
-
-/// What the index of a log may say too much of how long a part of it is.
-const INDEX_STEP_MAX: u64 = 64 << 10;
 
 /// How often a broker that starts is asked whether its replicas are open.
 const OPEN_POLL: Duration = Duration::from_millis(200);

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidelog_replication::BrokerId;
 use tidelog_storage::error::StorageError;
-use tidelog_storage::log::{LogRead, PartitionLog, Slice};
+use tidelog_storage::log::{INDEX_STEP_MAX, LogRead, PartitionLog, Slice};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -22,9 +22,6 @@ const COLD_BYTES: u64 = 64 * 1024 * 1024;
 /// Who waits for at least this much is not read for before it may be there: each batch that comes
 /// would have all before it read again.
 const COUNTED_BYTES_MIN: usize = 64 * 1024;
-
-/// Batches are found by an index that names some of them only.
-const INDEX_STEP_MAX: usize = 64 * 1024;
 
 const PAUSE_SHARE: f64 = 4.0;
 /// Longest a reader is kept waiting for the sake of producers.
@@ -398,7 +395,7 @@ pub fn read_batches(
     let there = log
         .bytes_behind(from)
         .saturating_sub(log.bytes_behind(upper));
-    let bytes = bytes_max.min(there as usize + INDEX_STEP_MAX);
+    let bytes = bytes_max.min((there + INDEX_STEP_MAX) as usize);
     let batches = if log.is_in_page_cache(from, bytes as u64) {
         batches()
     } else {

@@ -3,7 +3,8 @@
 //! `.index`: relative offset of a batch's last record and the batch's position, 4 bytes each.
 //! `.timeindex`: timestamp, 8 bytes, and relative offset, 4 bytes. Big-endian. The entries of the
 //! segment being written live in memory and go to disk with the segment's sync, once there are
-//! many; those of closed segments are dropped from memory and read back when needed.
+//! many. Of those on disk memory keeps only a few, or it would grow by 5 MB for each GB of small
+//! batches: the batches between them are looked through, and the file is asked only around damage.
 
 use super::files::sync_data;
 use super::segment::file_name;
@@ -21,6 +22,13 @@ pub(super) const TIME_ENTRY_BYTES: usize = 12;
 /// headers, in half a millisecond. To make, write and sync two files takes as long, and thousands
 /// of small partitions would do it.
 pub(super) const UNINDEXED_MAX: u64 = 1 << 20;
+
+/// Of so many bytes of a segment, the last entry stays in memory: of offsets,
+const OFFSETS_APART: u64 = 64 << 10;
+/// and of times, which are seldom asked for.
+const TIMES_APART: u64 = 1 << 20;
+/// How far before a batch the index may lead, unless batches or `index.interval.bytes` are large.
+pub const INDEX_STEP_MAX: u64 = 2 * OFFSETS_APART;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OffsetEntry {
@@ -45,8 +53,12 @@ pub struct SegmentIndex {
     /// The largest timestamp so far, indexed or not.
     latest: Option<TimeEntry>,
     bytes_since_entry: u64,
+    /// How many of those in memory are in the files, too,
     persisted_offsets: usize,
     persisted_times: usize,
+    /// and how many are only there.
+    dropped_offsets: usize,
+    dropped_times: usize,
     /// The segment is closed: its files are there, whether or not they have entries.
     sealed: bool,
     /// The files may hold what is not synced.
@@ -69,6 +81,8 @@ impl SegmentIndex {
             bytes_since_entry: 0,
             persisted_offsets: 0,
             persisted_times: 0,
+            dropped_offsets: 0,
+            dropped_times: 0,
             sealed: false,
             unsynced: false,
         }
@@ -99,7 +113,50 @@ impl SegmentIndex {
         cut(&index.offset_path, offsets.len(), kept)?;
         let kept = index.persisted_times * TIME_ENTRY_BYTES;
         cut(&index.time_path, times.len(), kept)?;
+        index.thin_out();
         Ok(Some(index))
+    }
+
+    /// Drops most entries that the files have from memory; the last ones stay.
+    fn thin_out(&mut self) {
+        if self.last_position() < UNINDEXED_MAX {
+            return;
+        }
+        let stretch = |e: &OffsetEntry| u64::from(e.position) / OFFSETS_APART;
+        self.dropped_offsets += keep_last(&mut self.offsets, &mut self.persisted_offsets, stretch);
+        let mut offsets = self.offsets.iter().peekable();
+        let stretch = |time: &TimeEntry| {
+            while offsets.next_if(|e| e.relative < time.relative).is_some() {}
+            offsets
+                .peek()
+                .map_or(u64::MAX, |e| u64::from(e.position) / TIMES_APART)
+        };
+        self.dropped_times += keep_last(&mut self.times, &mut self.persisted_times, stretch);
+    }
+
+    /// The index of offsets with all its entries, which come closer to a damaged batch. `None` when
+    /// this one has them, or the file is not what was written.
+    pub fn with_all_offsets(&self) -> Option<SegmentIndex> {
+        if self.dropped_offsets == 0 {
+            return None;
+        }
+        let file = read_file(&self.offset_path).ok()?;
+        let file = file.get(..self.offset_file_bytes())?;
+        let (persisted, newer) = self.offsets.split_at(self.persisted_offsets);
+        let mut all = self.emptied();
+        let fits = all.take_offsets(file, u64::MAX, true) && all.offsets.last() == persisted.last();
+        all.offsets.extend(newer);
+        fits.then_some(all)
+    }
+
+    fn offset_file_bytes(&self) -> usize {
+        (self.dropped_offsets + self.persisted_offsets) * OFFSET_ENTRY_BYTES
+    }
+
+    #[cfg(test)]
+    pub fn memory_bytes(&self) -> usize {
+        self.offsets.capacity() * size_of::<OffsetEntry>()
+            + self.times.capacity() * size_of::<TimeEntry>()
     }
 
     fn take_offsets(&mut self, file: &[u8], bytes: u64, closed: bool) -> bool {
@@ -259,13 +316,16 @@ impl SegmentIndex {
             sync_data(&file).map_err(|e| StorageError::io(&path, e))
         };
         let synced = written.and_then(|files| files.into_iter().try_for_each(sync));
-        synced.inspect_err(|_| {
+        let mut locked = index.write();
+        if synced.is_ok() {
+            locked.thin_out();
+        } else {
             // Pages that failed may count as clean: they are written again.
-            let mut locked = index.write();
             locked.persisted_offsets = locked.persisted_offsets.min(offsets);
             locked.persisted_times = locked.persisted_times.min(times);
             locked.unsynced = true;
-        })
+        }
+        synced
     }
 
     /// Writes entries not yet in the files. Costs nothing when there are none.
@@ -281,7 +341,7 @@ impl SegmentIndex {
             bytes.extend_from_slice(&entry.relative.to_be_bytes());
             bytes.extend_from_slice(&entry.position.to_be_bytes());
         }
-        let at = self.persisted_offsets * OFFSET_ENTRY_BYTES;
+        let at = self.offset_file_bytes();
         if self.must_write(&self.offset_path, &bytes, at, sync) {
             files.push((
                 self.offset_path.clone(),
@@ -294,7 +354,7 @@ impl SegmentIndex {
             bytes.extend_from_slice(&entry.timestamp.to_be_bytes());
             bytes.extend_from_slice(&entry.relative.to_be_bytes());
         }
-        let at = self.persisted_times * TIME_ENTRY_BYTES;
+        let at = (self.dropped_times + self.persisted_times) * TIME_ENTRY_BYTES;
         if self.must_write(&self.time_path, &bytes, at, sync) {
             files.push((self.time_path.clone(), append(&self.time_path, &bytes, at)?));
         }
@@ -321,6 +381,7 @@ impl SegmentIndex {
         let mut index = RwLockUpgradableReadGuard::upgrade(index);
         index.persisted_offsets = index.offsets.len();
         index.persisted_times = index.times.len();
+        index.thin_out();
         Ok(())
     }
 
@@ -339,6 +400,24 @@ impl SegmentIndex {
         }
         super::files::replace(&self.time_path, &bytes)
     }
+}
+
+/// Of the first `count` entries keeps the last of each `stretch`, and counts these; how many went.
+fn keep_last<T: Copy>(
+    entries: &mut Vec<T>,
+    count: &mut usize,
+    mut stretch: impl FnMut(&T) -> u64,
+) -> usize {
+    let (mut kept, mut last) = (Vec::new(), None);
+    for entry in &entries[..*count] {
+        let this = stretch(entry);
+        if last.replace(this) == Some(this) {
+            kept.pop();
+        }
+        kept.push(*entry);
+    }
+    *entries = [&kept, &entries[*count..]].concat();
+    std::mem::replace(count, kept.len()) - kept.len()
 }
 
 pub(super) fn be_u32(bytes: &[u8]) -> u32 {

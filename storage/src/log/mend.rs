@@ -37,7 +37,7 @@ impl PartitionLog {
             .get(at + 1)
             .map_or(self.log_end_offset(), |next| next.base_offset);
         let relative = u32::try_from(offset - segment.base_offset).ok()?;
-        let (first, next) = segment.index.read().entries_around(relative);
+        let (first, next) = segment.closest_entries(relative);
         let absolute = |relative: u32| segment.base_offset + i64::from(relative);
         let position = first.map_or(0, |e| u64::from(e.position));
         Some(Stretch {

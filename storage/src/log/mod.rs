@@ -49,6 +49,7 @@ pub use compaction::{
 };
 pub use config::LogConfig;
 pub use flush::FlushTicket;
+pub use index::INDEX_STEP_MAX;
 pub use mend::Stretch;
 pub use producers::{BatchOrigin, ProducedBatch, ProducerExpiry, ProducerRejection};
 pub use read::LogRead;

@@ -92,14 +92,24 @@ impl Segment {
         let relative = u32::try_from((offset - self.base_offset).max(0)).unwrap_or(u32::MAX);
         let (entry, _) = self.index.read().entries_around(relative);
         let found = self.position_from(entry, offset);
-        let (Err(error), Some(_)) = (&found, entry) else {
+        let Err(error) = &found else {
             return found;
         };
-        let Ok(position) = self.position_from(None, offset) else {
-            return found;
-        };
-        self.make_index_again(error)?;
-        Ok(position)
+        if entry.is_some()
+            && let Ok(position) = self.position_from(None, offset)
+        {
+            self.make_index_again(error)?;
+            return Ok(position);
+        }
+        // It may lie behind the damage.
+        self.position_from(self.closest_entries(relative).0, offset)
+    }
+
+    /// The entries around `relative`, those that only the index's file has included.
+    pub fn closest_entries(&self, relative: u32) -> (Option<OffsetEntry>, Option<OffsetEntry>) {
+        let index = self.index.read();
+        let all = index.with_all_offsets();
+        all.as_ref().unwrap_or(&index).entries_around(relative)
     }
 
     /// Where a batch begins that is not behind `offset`, as far as the index knows.

@@ -9,6 +9,7 @@ mod compaction_transactions;
 mod crash;
 mod disk_full;
 mod flush;
+mod index;
 mod inspect;
 mod lookup;
 mod mend;
