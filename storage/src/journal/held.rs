@@ -20,6 +20,8 @@ use std::time::Duration;
 /// Syncs under way at a time. Those share the flushes of the disk's cache: where each has little to
 /// write, it takes many to keep the disk busy.
 const THREADS_MAX: usize = 32;
+/// Beyond so many, half of the waiting groups have one: more gathers for the others meanwhile.
+const SYNCS_OF_FEW: usize = 4;
 /// Bytes that they have given the disk, apart from a single larger batch. More of them write no more,
 /// and let the journal's own writes wait longer.
 const UNDER_WAY_MAX: u64 = 4 * 1024 * 1024;
@@ -47,7 +49,8 @@ struct State {
     lines: HashMap<GroupId, VecDeque<Waiting>>,
     /// Groups that no thread is about.
     due: VecDeque<GroupId>,
-    /// Bytes that are being synced.
+    /// Parts that are being synced, and their bytes.
+    syncs: usize,
     under_way: u64,
     threads: usize,
     /// Threads that wait for something to do, or for room.
@@ -110,6 +113,9 @@ impl Part {
 impl State {
     /// What a thread is to sync next, if there is room for it.
     fn upcoming(&self) -> Option<Part> {
+        if self.syncs >= SYNCS_OF_FEW.max(self.lines.len() / 2) {
+            return None;
+        }
         let group = *self.due.front()?;
         let part = Part::of(group, self.lines.get(&group)?)?;
         (self.under_way == 0 || self.under_way + part.bytes() <= UNDER_WAY_MAX).then_some(part)
@@ -119,6 +125,7 @@ impl State {
     fn next(&mut self) -> Option<Part> {
         let part = self.upcoming()?;
         self.due.pop_front();
+        self.syncs += 1;
         self.under_way += part.bytes();
         Some(part)
     }
@@ -258,6 +265,7 @@ fn work(shared: &Arc<Shared>) {
         call_thread(shared, state);
         sync(&*part.file, part.range.clone());
         state = held.state.lock();
+        state.syncs -= 1;
         state.under_way -= part.bytes();
         release(shared, &mut state, part.group, part.count);
     }
