@@ -41,6 +41,7 @@ def parse():
     parser.add_argument("--seconds", type=options.number(float, 1), default=30,
                         help="of each phase without the consumer; default 30")
     parser.add_argument("--samples", type=options.number(int, 1), default=3, help="rounds; default 3")
+    parser.add_argument("--reads", type=options.number(int, 1), default=1, help="of the topic in each round; default 1")
     parser.add_argument("--json", type=pathlib.Path, default=load.BUILT / "cold_reads.json", metavar="FILE",
                         help="default target/bench/cold_reads.json")
     return parser.parse_args()
@@ -90,10 +91,15 @@ def sample(system, arguments):
         cluster.wait()
         load.run("create", cluster.bootstrap, topic=TOPIC, partitions=PARTITIONS, rf=cluster.nodes)
         load.run("produce", cluster.bootstrap, topic=TOPIC, records=records, size=RECORD_BYTES, limit="1h")
-        first = alone(cluster, arguments, "alone")
-        forget_cached(cluster.folder)
-        beside, read, spent = beside_reader(cluster, arguments, records)
-        after = alone(cluster, arguments, "alone again")
+        for _ in range(arguments.reads):
+            yield read_once(cluster, arguments, records)
+
+
+def read_once(cluster, arguments, records):
+    first = alone(cluster, arguments, "alone")
+    forget_cached(cluster.folder)
+    beside, read, spent = beside_reader(cluster, arguments, records)
+    after = alone(cluster, arguments, "alone again")
     return {
         **{f"alone.{name}": value for name, value in first.items()},
         **{f"beside.{name}": value for name, value in beside.items()},
@@ -113,9 +119,9 @@ def main():
     for number in range(1, arguments.samples + 1):
         for system in systems:
             options.say(f"round {number}: {system.title}")
-            values = sample(system, arguments)
-            options.say(f"  {values}")
-            samples.add(system.name, values)
+            for values in sample(system, arguments):
+                options.say(f"  {values}")
+                samples.add(system.name, values)
     print(report.table(ROWS, samples, [(system.name, system.title) for system in systems]))
 
 

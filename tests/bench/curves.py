@@ -37,6 +37,8 @@ def parse():
                         help="before idle brokers are looked at; default 30")
     parser.add_argument("--warm-up", type=options.number(float, 0), default=30, metavar="SECONDS",
                         help="of load before anything counts; default 30")
+    parser.add_argument("--writes", type=options.number(int, 0), default=0,
+                        help="small batches to each partition after that, to see whether memory grows; default 0")
     parser.add_argument("--failover", action="store_true", help="kill a broker after the load on partitions")
     parser.add_argument("--json", type=pathlib.Path, default=load.BUILT / "curves.json", metavar="FILE",
                         help="default target/bench/curves.json")
@@ -70,8 +72,22 @@ def with_partitions(system, arguments, count):
                  "idle_cpu_percent": (cluster.cpu_seconds() - before) / IDLE_SECONDS * 100}
         point |= produce(cluster, arguments.records, PARTITION_RECORD_BYTES, topic="curve", linger="20ms")
         point["memory"] = cluster.resident_mib()
+        point["small_records"] = produce(cluster, arguments.records, 200, topic="curve", linger="20ms")["records"]
+        if arguments.writes:
+            point |= written_often(cluster, count, arguments.writes)
         if arguments.failover:
             point |= failover(cluster, count)
+    return point
+
+
+def written_often(cluster, partitions, writes):
+    """The memory of the largest broker after each fifth of the writes."""
+    point, step = {}, max(1, writes // 5)
+    for done in range(step, writes + 1, step):
+        # No two of these records fit into a batch.
+        produce(cluster, partitions * step, 230, topic="curve", linger="0s", batch=512)
+        point[f"memory_after_{done}"] = max(processes.resident_mib([pid]) for pid in cluster.pids)
+        options.say(f"  {point}")
     return point
 
 

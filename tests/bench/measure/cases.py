@@ -6,7 +6,7 @@ import sys
 import time
 import typing
 
-from . import load, neighbours
+from . import disk, load, neighbours
 from .rabbitmq import QuorumQueues
 from .report import Row
 
@@ -36,7 +36,10 @@ def loaded(cluster, case, mode, **flags):
 
 def transfer(cluster, case, mode, records, size, **flags):
     """Produces or consumes as fast as it goes."""
+    before = disk.counters(cluster.folder)
     told, values = loaded(cluster, case, mode, records=records, size=size, **flags)
+    for name, count in disk.counters(cluster.folder).items():
+        values[f"{case}.disk_{name}"] = (count - before[name]) / told["seconds"]
     values[f"{case}.records"] = told["records_per_second"]
     values[f"{case}.bytes"] = told["bytes_per_second"]
     values[f"{case}.cpu_per_gb"] = values[f"{case}.cpu"] / (records * size * GB)
@@ -83,6 +86,8 @@ def consume(cluster, options):
     """What `produce1k` wrote, or the same again when that is not measured."""
     if "produce1k" not in options.cases:
         produce1k(cluster, options)
+    # Some machines take pages out of the cache that were not used for seconds.
+    load.run("consume", cluster.bootstrap, topic="produce1k", records=records(options, 1_000_000))
     return transfer(cluster, "consume", "consume", records(options, 1_000_000), 1024, topic="produce1k")
 
 
@@ -123,9 +128,10 @@ def many_new(cluster, options):
 
 
 def many_written(cluster, options):
+    """So much that the disk cannot leave its work for afterwards."""
     if "many_new" not in options.cases:
         many_new(cluster, options)
-    return transfer(cluster, "many_written", "produce", records(options, 500_000), 1024, topic="many", linger="20ms")
+    return transfer(cluster, "many_written", "produce", records(options, 1_500_000), 1024, topic="many", linger="20ms")
 
 
 def idle_written(cluster, options):
@@ -168,8 +174,18 @@ def play_single(system, options, chosen):
             yield {"start.first": acknowledged}
         if "produce_single" in chosen:
             warm_up(cluster, options)
-            create(cluster, "single", PARTITIONS)
-            yield transfer(cluster, "produce_single", "produce", records(options, 1_000_000), 1024, topic="single")
+            count = records(options, 1_000_000)
+            for case, partitions in (("produce_single", PARTITIONS), ("produce_one", 1)):
+                create(cluster, case, partitions)
+                yield transfer(cluster, case, "produce", count, 1024, topic=case)
+                yield transfer(cluster, f"{case}_large", "produce", count, 1024, topic=case, batch=1_000_000)
+
+
+def play_disk(system, options, _chosen):
+    """No broker runs."""
+    with system(options) as cluster:
+        total = records(options, 1_000_000) * 1024
+        yield {f"disk.{files}": disk.synced_bytes_per_second(cluster.folder, files, total) for files in (1, 8)}
 
 
 def play_tls(system, options, _chosen):
@@ -272,6 +288,7 @@ SCENES = [
     Scene(("idle_empty", "idle_many"), play_idle),
     Scene(tuple(LOADED), play_loaded),
     Scene(("start", "produce_single"), play_single),
+    Scene(("disk",), play_disk),
     Scene(("tls",), play_tls),
     Scene(("logins",), play_logins),
     Scene(("search",), play_search),
@@ -288,6 +305,7 @@ ROWS = [
     Row("produce1k.bytes", "produce 1 KiB, 6 partitions, RF 3: MB/s", "{:.0f}", MB),
     Row("produce1k.cpu_per_gb", "– CPU of all brokers, s per GB", "{:.1f}"),
     Row("produce1k.load_cpu_per_gb", "– CPU of the load program, s per GB", "{:.1f}"),
+    Row("produce1k.disk_written", "– the disk writes meanwhile, MB/s", "{:.0f}", MB),
     Row("produce1k.memory", "– memory of all brokers afterwards, MiB", "{:.0f}"),
     Row("produce100.records", "produce 100 B, 6 partitions, RF 3: million records/s", "{:.2f}", 1e-6),
     Row("produce100.cpu_per_gb", "– CPU of all brokers, s per GB", "{:.1f}"),
@@ -306,9 +324,11 @@ ROWS = [
     Row("many_written.records", "1 KiB to 1,000 partitions written before, RF 3: records/s", "{:,.0f}"),
     Row("many_written.cpu_per_gb", "– CPU of all brokers, s per GB", "{:.1f}"),
     Row("many_written.load_cpu_per_gb", "– CPU of the load program, s per GB", "{:.1f}"),
+    Row("many_written.disk_written", "– the disk writes meanwhile, MB/s", "{:.0f}", MB),
     Row("consume.bytes", "consume 1 KiB from the cache: MB/s", "{:.0f}", MB),
     Row("consume.cpu_per_gb", "– CPU of all brokers, s per GB", "{:.2f}"),
     Row("consume.load_cpu_per_gb", "– CPU of the load program, s per GB", "{:.2f}"),
+    Row("consume.disk_read", "– the disk reads meanwhile, MB/s", "{:.0f}", MB),
     Row("idle_empty.memory", "three idle brokers without topics: memory, MiB", "{:.0f}"),
     Row("idle_empty.cpu_percent", "– CPU, % of a core", "{:.1f}"),
     Row("idle_many.memory", "three idle brokers, 1,000 partitions RF 3: memory, MiB", "{:.0f}"),
@@ -318,6 +338,11 @@ ROWS = [
     Row("produce_single.bytes", "produce 1 KiB, RF 1: MB/s", "{:.0f}", MB),
     Row("produce_single.cpu_per_gb", "– CPU of the broker, s per GB", "{:.1f}"),
     Row("produce_single.load_cpu_per_gb", "– CPU of the load program, s per GB", "{:.1f}"),
+    Row("produce_single_large.bytes", "– in batches of 1 MB: MB/s", "{:.0f}", MB),
+    Row("produce_one.bytes", "produce 1 KiB, RF 1, one partition: MB/s", "{:.0f}", MB),
+    Row("produce_one_large.bytes", "– in batches of 1 MB: MB/s", "{:.0f}", MB),
+    Row("disk.1", "the disk alone, synced writes of 1 MiB: MB/s", "{:.0f}", MB),
+    Row("disk.8", "– eight at a time: MB/s", "{:.0f}", MB),
     Row("plain_produce.bytes", "produce 1 KiB, 6 partitions, RF 3, in plain text: MB/s", "{:.0f}", MB),
     Row("tls_produce.bytes", "– over TLS: MB/s", "{:.0f}", MB),
     Row("tls_produce.cpu_per_gb", "– over TLS: CPU of all brokers, s per GB", "{:.1f}"),
