@@ -24,8 +24,15 @@ fn a_leader_leads_on_after_a_rest() {
     let dir = tempfile::tempdir().expect("a folder");
     let members = start(dir.path(), &seeds(3));
     assert_eq!(write(&members), 0);
-    let (leads, led) = (leader(&members), epoch(leader(&members)));
+    // Another one would hand leadership to it in a while.
+    let leads = &members[0];
+    until("the preferred one leads", || leads.leads());
+    let led = epoch(leads);
     for round in 1..4 {
+        // Followers hear of a commit as late as they go to rest here.
+        until("the followers have it", || {
+            members.iter().all(|m| m.end() == round)
+        });
         until_all_rest(&members);
         // What they told is still so.
         assert!(leads.leads());
@@ -33,10 +40,10 @@ fn a_leader_leads_on_after_a_rest() {
         assert!(members.iter().all(|m| m.end() == round && epoch(m) == led));
         assert_eq!(leads.write(9), Some(round));
         assert_eq!(leads.replica.in_sync_replicas().len(), 3);
-        until("the followers have it", || {
-            members.iter().all(|m| m.end() == round + 1)
-        });
     }
+    until("the followers have all", || {
+        members.iter().all(|m| m.end() == 4)
+    });
     assert_eq!(epoch(leads), led, "nobody had to be elected");
     for member in members {
         member.stop();
