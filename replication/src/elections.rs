@@ -120,7 +120,8 @@ async fn look(
             still.insert(group.id, state);
             continue;
         }
-        let unformed = group.is_unformed();
+        // Also where it has heard of a leader, which may have died before it sent an entry.
+        let unformed = !group.has_voters();
         if !unformed && !group.is_voter(shared.transport.identity.broker) {
             continue;
         }

@@ -374,6 +374,22 @@ impl Group {
         self.post(Event::Vote(ballot, ReplyTo::nobody()));
     }
 
+    /// Hears from a leader that asks where its log ends, and is never heard of again.
+    #[cfg(debug_assertions)]
+    pub(crate) fn hear_from(self: &Arc<Self>, leader: BrokerId) {
+        let append = crate::raft::Append {
+            vote: Vote {
+                term: 1,
+                node: leader,
+                committed: true,
+            },
+            prev: Some(log_id(0, 0)),
+            commit: None,
+            entries: Vec::new(),
+        };
+        self.post(Event::Append(append, ReplyTo::nobody()));
+    }
+
     pub fn is_stopping(&self) -> bool {
         self.machine.is_stopping()
     }

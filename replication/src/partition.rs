@@ -277,6 +277,14 @@ impl Partition {
         self.group.vote_for(broker);
     }
 
+    /// Has the replica hear of a leader and get nothing of its log, for tests.
+    #[cfg(debug_assertions)]
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn hear_from(&self, leader: BrokerId) {
+        self.group.hear_from(leader);
+    }
+
     /// Has a leader write an entry that makes `voters` the next voters, wherever that entry gets
     /// to, for tests.
     #[cfg(debug_assertions)]

@@ -225,10 +225,10 @@ impl<A> Raft<A> {
     }
 
     /// Begins the log of a group that has none: with the members that all its founders begin with.
-    /// False where there is one.
+    /// False where there is one, or one is being copied.
     pub fn form(&mut self, founders: &[BrokerId], out: &mut impl Outside<A>) -> bool {
         use crate::types::Payload;
-        if self.end() > 0 || founders.is_empty() {
+        if self.end() > 0 || founders.is_empty() || self.copying.is_some() {
             return false;
         }
         let members = Membership::of_voters(founders.iter().copied().collect());

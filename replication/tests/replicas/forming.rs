@@ -95,19 +95,31 @@ fn a_group_whose_first_founder_does_not_come_is_formed() {
     }
 }
 
-/// The others have voted for the first of the founders, which dies before it sends them anything.
+/// The first of the founders dies before the others have an entry, and after `before` on each.
 #[cfg(debug_assertions)]
-#[test]
-fn a_group_whose_first_leader_dies_at_once_is_formed() {
+fn is_formed_after(before: impl Fn(&Member)) {
     let dir = tempfile::tempdir().expect("a folder");
     let seeds = seeds(3);
     let members: Vec<Member> = [2, 3]
         .into_iter()
         .map(|id| Member::start(dir.path(), id, &seeds))
         .collect();
-    members.iter().for_each(|member| member.vote_for(1));
+    members.iter().for_each(before);
     assert_eq!(write(&members), 0);
     for member in members {
         member.stop();
     }
+}
+
+#[cfg(debug_assertions)]
+#[test]
+fn a_group_whose_first_leader_dies_at_once_is_formed() {
+    is_formed_after(|member| member.vote_for(1));
+}
+
+/// A leader's first message only finds out that the others lack the group's first entry.
+#[cfg(debug_assertions)]
+#[test]
+fn a_group_whose_first_leader_dies_after_its_first_message_is_formed() {
+    is_formed_after(|member| member.hear_from(1));
 }

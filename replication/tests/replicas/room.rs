@@ -328,6 +328,14 @@ impl Member {
         }
     }
 
+    /// Has the replica hear that node `id` leads, and no more.
+    #[cfg(debug_assertions)]
+    pub fn hear_from(&self, id: i32) {
+        if let Some(runtime) = self.runtime.as_ref() {
+            runtime.block_on(self.replica.hear_from(BrokerId(id)));
+        }
+    }
+
     /// Has the replica, which leads, hand over to one that does not hear of it.
     #[cfg(debug_assertions)]
     pub fn lose_hand_over(&self, id: i32) {
