@@ -4,6 +4,7 @@ use crate::detector::leader_lives;
 use crate::group::Group;
 use crate::ids::BrokerId;
 use crate::node::{METADATA_GROUP, NodeShared};
+use crate::raft::Raft;
 use crate::rebuild;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -25,13 +26,16 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 const LOOK_AT_ALL_INTERVAL: Duration = Duration::from_secs(5);
 /// Replicas start elections one after another, so that they do not split the vote.
 const RANK_DELAY: Duration = Duration::from_millis(150);
-/// A refused election (the dead leader's lease still runs) is tried again after this.
+/// The others may have heard the last of their leader so much later.
+const PROMISES_APART: Duration = Duration::from_millis(20);
+/// An election that nobody has won is tried again after this.
 const ELECT_AGAIN: Duration = Duration::from_millis(120);
 /// The same while others wait for their turn: this machine, or the others, answer late. To ask all
 /// of thousands of groups again and again would keep each from being answered.
 const ELECT_AGAIN_WHEN_BUSY: Duration = Duration::from_millis(500);
-/// Elections under way at a time.
-const ELECTIONS_MAX: usize = 64;
+/// Elections under way at a time. They share the journal's writes, each of which may take a tenth of a
+/// second under load. With thousands, groups would be asked again before they are answered.
+const ELECTIONS_MAX: usize = 512;
 /// A group that its preferred leader has not formed by then, being dead, is formed by the next
 /// living replica; much later, if that one lives.
 const FORM_AFTER: Duration = Duration::from_secs(1);
@@ -157,10 +161,10 @@ async fn look(
             continue;
         }
         let is_over = state.election.as_ref().is_none_or(|e| e.is_finished());
-        let due = is_over && now.duration_since(state.since) >= RANK_DELAY * rank;
         // Without the others there is nothing to win, only time to lose for the rest.
-        if due && group.has_living_majority() {
-            let election = elect(shared.clone(), group.clone(), places.clone());
+        if is_over && group.has_living_majority() {
+            let turn = turn(state.since, group.look(Raft::holds_back_until), rank);
+            let election = elect(shared.clone(), group.clone(), turn, places.clone());
             state.election = Some(tokio::spawn(election));
         }
         still.insert(group.id, state);
@@ -169,15 +173,27 @@ async fn look(
     all_led
 }
 
-/// Has this replica stand for election when it is its group's turn, and waits for what comes of it.
-async fn elect(shared: Arc<NodeShared>, group: Arc<Group>, places: Arc<Semaphore>) {
+/// When a replica of this `rank` stands, in a group that it has seen without a leader `since`. All
+/// have promised the same to a leader that dies under load, and would stand together when that ends.
+fn turn(since: Instant, holds_back_until: Option<Instant>, rank: u32) -> Instant {
+    let free = holds_back_until.map_or(since, |until| since.max(until + PROMISES_APART));
+    free + RANK_DELAY * rank
+}
+
+/// Has this replica stand for election in its `turn`, once there is a place for its group, and waits
+/// for what comes of it.
+async fn elect(shared: Arc<NodeShared>, group: Arc<Group>, turn: Instant, places: Arc<Semaphore>) {
+    if turn > Instant::now() {
+        sleep_until(turn).await;
+    }
     // Everybody waits for who leads the cluster.
     let place = match group.id {
         METADATA_GROUP => None,
         _ => places.acquire().await.ok(),
     };
     let is_over = || leader_lives(&shared, &group) || group.is_stopping();
-    if is_over() {
+    let holds_back = group.look(Raft::holds_back_until) > Some(Instant::now());
+    if is_over() || holds_back {
         return;
     }
     shared.elections.fetch_add(1, Ordering::Relaxed);
@@ -185,19 +201,28 @@ async fn elect(shared: Arc<NodeShared>, group: Arc<Group>, places: Arc<Semaphore
     let is_busy = place.is_some() && places.available_permits() == 0;
     let patience = match is_busy {
         true => ELECT_AGAIN_WHEN_BUSY,
-        false => ELECT_AGAIN + jitter(&group),
+        false => ELECT_AGAIN,
     };
-    let changed = Arc::new(Notify::new());
     let elected = async {
-        loop {
-            group.machine.waiters.register(&changed);
-            if is_over() {
-                return;
-            }
-            changed.notified().await;
-        }
+        // One that is refused keeps no other group waiting.
+        until(&group, || !group.look(Raft::awaits_votes)).await;
+        drop(place);
+        until(&group, is_over).await;
     };
-    let _ = timeout(patience, elected).await;
+    let _ = timeout(patience + jitter(&group), elected).await;
+}
+
+/// Waits until `holds`, which answers and new leaders change.
+async fn until(group: &Group, holds: impl Fn() -> bool) {
+    loop {
+        let changed = Arc::new(Notify::new());
+        group.answered.register(&changed);
+        group.machine.waiters.register(&changed);
+        if holds() {
+            return;
+        }
+        changed.notified().await;
+    }
 }
 
 /// This broker's place among the group's living replicas.
@@ -224,8 +249,10 @@ fn place(
     place.unwrap_or(replicas.len()) as u32
 }
 
+/// Two replicas that have split the vote do not stand at the same moment again.
 fn jitter(group: &Group) -> Duration {
-    let mixed = group.id.0.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 58;
+    let replica = group.id.0.wrapping_add(group.context.broker.0 as u64);
+    let mixed = replica.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 58;
     Duration::from_millis(mixed)
 }
 
@@ -252,5 +279,16 @@ mod tests {
         assert_eq!(places(&[2, 3], &[]), [3, 0, 1]);
         assert_eq!(places(&[1, 2, 3], &[1]), [2, 0, 1]);
         assert_eq!(places(&[1, 3], &[1, 2, 3]), [0, 3, 1]);
+    }
+
+    #[test]
+    fn ranks_count_from_the_end_of_the_promise_to_the_leader() {
+        let died = Instant::now();
+        let after = |ms| died + Duration::from_millis(ms);
+        let turns = |since, until| [0, 1].map(|rank| turn(since, until, rank));
+        assert_eq!(turns(died, None), [died, after(150)]);
+        assert_eq!(turns(died, Some(after(500))), [after(520), after(670)]);
+        let long_ago = turns(after(9_000), Some(after(500)));
+        assert_eq!(long_ago, [after(9_000), after(9_150)]);
     }
 }

@@ -23,6 +23,8 @@ pub struct Ballot {
 pub struct Standing {
     question: Option<Round>,
     election: Option<Round>,
+    /// Somebody has said no since it last asked.
+    is_refused: bool,
 }
 
 /// Who has agreed to one ballot.
@@ -44,11 +46,23 @@ impl Standing {
 }
 
 impl<A> Raft<A> {
-    /// Stands for election, if the others would vote for it.
+    /// Stands for election, if the others would vote for it. Not while its last vote waits for the
+    /// disk: that election would be given up for one that waits longer.
     pub fn ask_around(&mut self, now: Instant, out: &mut impl Outside<A>) {
-        if !self.promised(now) {
+        if !self.promised(now) && self.written >= self.vote_write {
             self.ask_for_votes(now, false, true, out);
         }
+    }
+
+    /// Before then it had better not stand: it has promised that to a leader, or the one that it has
+    /// voted for may be about to win.
+    pub fn holds_back_until(&self) -> Option<Instant> {
+        self.heard.max(self.gave_vote).map(|at| at + LEASE)
+    }
+
+    /// Whether it stands, and nobody has refused it yet.
+    pub fn awaits_votes(&self) -> bool {
+        matches!(&self.role, Role::Standing(standing) if !standing.is_refused)
     }
 
     /// Stands for election.
@@ -82,6 +96,7 @@ impl<A> Raft<A> {
             Role::Standing(standing) => standing,
             Role::Following | Role::Leading(_) => Standing::default(),
         };
+        standing.is_refused = false;
         let round = standing.round(as_question);
         let round = match round.take_if(|round| round.term == term) {
             // Asked once more.
@@ -127,6 +142,7 @@ impl<A> Raft<A> {
         let granted = !keeps_promise && is_free && ballot.last >= self.terms.last();
         if granted && !ballot.as_question && !same {
             self.set_vote(ballot.vote, out);
+            self.gave_vote = Some(now);
             self.role = Role::Following;
         }
         let answer = Answer::Voted {
@@ -150,6 +166,7 @@ impl<A> Raft<A> {
         out: &mut impl Outside<A>,
     ) {
         if !granted {
+            self.note_refusal();
             return self.outvoted(vote, out);
         }
         let Role::Standing(standing) = &mut self.role else {
@@ -162,6 +179,13 @@ impl<A> Raft<A> {
             }
         }
         self.count_votes(now, out);
+    }
+
+    /// Another replica does not vote for this one, or takes no part.
+    pub(super) fn note_refusal(&mut self) {
+        if let Role::Standing(standing) = &mut self.role {
+            standing.is_refused = true;
+        }
     }
 
     /// There is a later term. That this replica notes it as a vote gives that to nobody.

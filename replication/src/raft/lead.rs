@@ -277,6 +277,7 @@ impl<A> Raft<A> {
                 self.outvoted(vote, out);
                 return None;
             }
+            Answer::Refused(_) => self.note_refusal(),
             _ => {}
         }
         let at = self.position(from)?;

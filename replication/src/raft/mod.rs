@@ -126,6 +126,8 @@ pub struct Raft<A> {
     role: Role,
     /// When the leader that the vote names was heard last.
     heard: Option<Instant>,
+    /// When it last gave its vote to another.
+    gave_vote: Option<Instant>,
     /// The leader wants this replica to take over once its log has this end.
     heir_from: Option<u64>,
     /// Who waits until this replica has copied what is in place of the log.
@@ -133,6 +135,8 @@ pub struct Raft<A> {
     /// Writes that were begun, and those of them that are durable.
     begun: u64,
     written: u64,
+    /// The write that has its vote.
+    vote_write: u64,
     then: VecDeque<(u64, Then<A>)>,
     last_request: u64,
 }
@@ -158,10 +162,12 @@ impl<A> Raft<A> {
             memberships,
             role: Role::Following,
             heard: None,
+            gave_vote: None,
             heir_from: None,
             copying: None,
             begun: 0,
             written: 0,
+            vote_write: 0,
             then: VecDeque::new(),
             last_request: 1,
         }
@@ -270,6 +276,7 @@ impl<A> Raft<A> {
         self.vote = vote;
         self.heir_from = None;
         self.begun += 1;
+        self.vote_write = self.begun;
         out.save_vote(vote, self.begun);
     }
 

@@ -3,6 +3,7 @@
 
 mod cluster;
 mod node;
+mod standing;
 
 use super::{Answer, Append, Ballot};
 use crate::ids::BrokerId;
