@@ -60,11 +60,14 @@ struct Waiting {
 }
 
 impl Inbox {
-    /// True when the caller has to work off what has come.
-    fn put(&self, event: Event) -> bool {
+    /// Gives `event` back where nobody is at it: the caller has to do it, and what comes meanwhile.
+    fn put(&self, event: Event) -> Option<Event> {
         let mut waiting = self.0.lock();
+        if !std::mem::replace(&mut waiting.is_busy, true) {
+            return Some(event);
+        }
         waiting.events.push_back(event);
-        !std::mem::replace(&mut waiting.is_busy, true)
+        None
     }
 
     /// Has all that comes wait for the caller, unless somebody is at it.
@@ -100,7 +103,8 @@ impl Inbox {
 
 impl Group {
     pub(crate) fn post(self: &Arc<Self>, event: Event) {
-        if self.inbox.put(event) {
+        if let Some(event) = self.inbox.put(event) {
+            self.handle(event);
             self.work_off();
         }
     }
@@ -135,10 +139,7 @@ impl Group {
     /// Writes are durable. The journal's thread has more to do than what others have brought
     /// meanwhile.
     fn written(self: &Arc<Self>, io: u64) {
-        if !self.inbox.put(Event::Written(io)) {
-            return;
-        }
-        if let Some(event) = self.inbox.next() {
+        if let Some(event) = self.inbox.put(Event::Written(io)) {
             self.handle(event);
             if !self.inbox.is_done() {
                 self.context

@@ -10,11 +10,11 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tidelog_proto::peer;
 use tidelog_storage::error::StorageError;
 use tidelog_storage::log::{AppendBatch, AppendOutcome, PartitionLog, ShareChange};
-use tokio::sync::watch;
+use tokio::sync::Notify;
 
 const GROUP_STATE_VERSION: u32 = 1;
 /// What a leader offers in place of its log: for a partition everything but the batches, which the
@@ -48,7 +48,8 @@ pub struct GroupMachine {
     /// Held while a checkpoint is under way: the journal's threads, the cleaners and the end of a
     /// copy may all want one, and they write the same files.
     checkpointing: Mutex<()>,
-    stopping: watch::Sender<bool>,
+    stopping: AtomicBool,
+    stopped: Notify,
 }
 
 impl GroupMachine {
@@ -68,8 +69,17 @@ impl GroupMachine {
             }),
             waiters: Waiters::default(),
             checkpointing: Mutex::new(()),
-            stopping: watch::Sender::new(false),
+            stopping: AtomicBool::new(false),
+            stopped: Notify::new(),
         })
+    }
+
+    /// The log of a partition.
+    pub fn log(&self) -> Option<&PartitionLog> {
+        match &self.machine {
+            Machine::Partition(log) => Some(log),
+            Machine::Metadata(_) => None,
+        }
     }
 
     pub fn applied_index(&self) -> u64 {
@@ -96,11 +106,12 @@ impl GroupMachine {
 
     /// From now on nothing here waits: neither for room on a full disk nor for a copy to be whole.
     pub fn stop(&self) {
-        self.stopping.send_replace(true);
+        self.stopping.store(true, Ordering::SeqCst);
+        self.stopped.notify_waiters();
     }
 
     pub fn is_stopping(&self) -> bool {
-        *self.stopping.borrow()
+        self.stopping.load(Ordering::SeqCst)
     }
 
     /// Does `work`, unless the group is stopped before it ends.
@@ -108,10 +119,14 @@ impl GroupMachine {
         &self,
         work: impl Future<Output = io::Result<T>>,
     ) -> io::Result<T> {
-        let mut stopping = self.stopping.subscribe();
+        // It hears of a stop from here on.
+        let is_stopped = self.stopped.notified();
+        if self.is_stopping() {
+            return Err(stopped());
+        }
         tokio::select! {
             biased;
-            _ = stopping.wait_for(|stopping| *stopping) => Err(stopped()),
+            () = is_stopped => Err(stopped()),
             done = work => done,
         }
     }
