@@ -159,7 +159,7 @@ impl GroupLog {
     /// Journals the group's whole state: votes, `state` as of `applied`, and the entries after it.
     /// Under the log's lock, so that the journal's order is the order of changes. False when
     /// entries after `applied` are gone, as a snapshot has been installed meanwhile: take the
-    /// state again.
+    /// state again. It is not written before something else is, or [`GroupLog::sync`].
     pub fn checkpoint(&self, applied: Option<LogId>, state: Bytes) -> bool {
         let mut entries = self.entries.lock();
         entries.pinned_after = None;
@@ -197,7 +197,7 @@ impl GroupLog {
         let settle = settled.map(|(partition, applied)| -> Completion {
             Box::new(move || partition.settle(applied))
         });
-        self.journal.submit(records, settle);
+        self.journal.submit_with_next(records, settle);
         if let Some(upto) = entries.purge_wanted.take() {
             self.drop_through(&mut entries, upto);
         }

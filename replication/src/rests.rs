@@ -8,6 +8,7 @@ use crate::state_machine::Machine;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_storage::error::StorageError;
+use tidelog_storage::log::in_turn_to_sync;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -55,10 +56,8 @@ pub async fn put_to_rest(
 fn close_files(shared: &NodeShared) {
     let idle = shared.groups_that(|group| group.is_idle(IDLE_WHEN_SCARCE));
     let mut closed = 0;
-    for group in idle {
-        let Machine::Partition(log) = &group.machine.machine else {
-            continue;
-        };
+    let in_turn = in_turn_to_sync(&idle, |group| group.machine.log());
+    for log in in_turn.filter_map(|group| group.machine.log()) {
         match log.sync_and_close_files() {
             Ok(was_open) => closed += usize::from(was_open),
             Err(StorageError::DiskFull { .. }) => {}

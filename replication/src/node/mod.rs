@@ -1,8 +1,10 @@
 //! Everything one broker replicates.
 //!
 //! `start` opens the journal and starts the tasks, and stops them; `replicas` opens and removes
-//! replicas; what the tasks share is in `shared`. Here is what the broker asks a node and tells it.
+//! replicas, `checkpoints` makes what they have applied durable; what the tasks share is in `shared`.
+//! Here is what the broker asks a node and tells it.
 
+mod checkpoints;
 mod config;
 mod load;
 mod metrics;
@@ -10,11 +12,11 @@ mod replicas;
 mod shared;
 mod start;
 
+pub(crate) use checkpoints::{checkpoint_durably, end_after_failed_sync};
 pub use config::{LeaderInfo, MetadataMachine, NodeConfig, PeerAddress};
 pub use metrics::NodeMetrics;
 pub(crate) use replicas::{malformed, start_group, take_recovered};
 pub use shared::NodeShared;
-pub(crate) use shared::{checkpoint_durably, end_after_failed_sync};
 
 use crate::disk_space::DiskSpace;
 use crate::group::{Group, GroupContext};

@@ -9,17 +9,14 @@ use crate::log_keeper::LogBytes;
 use crate::log_store::{GroupLog, WriteAhead};
 use crate::partition::Partition;
 use crate::rebuild::Rebuild;
-use crate::state_machine::{GroupMachine, stopped};
+use crate::state_machine::GroupMachine;
 use crate::transport::Transport;
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
-use tidelog_storage::error::StorageError;
 use tidelog_storage::ids::GroupId;
-use tidelog_storage::journal::{Checkpointer, Journal, RecoveredGroup};
+use tidelog_storage::journal::{Journal, RecoveredGroup};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
@@ -136,62 +133,4 @@ impl NodeShared {
     pub fn is_stopping(&self) -> bool {
         self.stopping.load(Ordering::Acquire)
     }
-}
-
-/// What should be written a group between two checkpoints, each of which syncs a file a group.
-const BYTES_APART: u64 = 128 * 1024;
-
-impl Checkpointer for NodeShared {
-    fn bytes_apart(&self) -> u64 {
-        BYTES_APART * self.logs.read().len() as u64
-    }
-
-    fn checkpoint(&self, journal: &Journal) -> bool {
-        // Groups not open yet are carried over as they are. The lock keeps a group from moving from
-        // one kind to the other in between, which would leave it out.
-        let logs: Vec<_> = {
-            let recovered = self.recovered.lock();
-            for (group, state) in recovered.iter() {
-                journal.submit(state.records(*group), None);
-            }
-            self.logs.read().values().cloned().collect()
-        };
-        let mut complete = true;
-        for (log, machine) in logs {
-            complete &= checkpoint_group(&log, &machine).is_ok();
-        }
-        complete
-    }
-}
-
-/// Checkpoints a group, and waits until that is durable. Blocks on the disk.
-///
-/// # Errors
-/// Only of a group that is stopped or removed: there is no checkpoint.
-pub(crate) fn checkpoint_durably(log: &GroupLog, machine: &GroupMachine) -> io::Result<()> {
-    checkpoint_group(log, machine)?;
-    if log.sync() { Ok(()) } else { Err(stopped()) }
-}
-
-/// Checkpoints a group; blocks on the disk, and waits for room on a full one.
-///
-/// # Errors
-/// When the group was stopped meanwhile: the journal still needs what it has of it.
-fn checkpoint_group(log: &GroupLog, machine: &GroupMachine) -> io::Result<()> {
-    loop {
-        match machine.checkpoint(log) {
-            Ok(()) => return Ok(()),
-            Err(_) if log.is_closed() => return Ok(()),
-            Err(StorageError::DiskFull { .. }) if machine.is_stopping() => return Err(stopped()),
-            // The journal keeps its files until there is room again.
-            Err(StorageError::DiskFull { .. }) => std::thread::sleep(Duration::from_millis(500)),
-            Err(error) => end_after_failed_sync(&error),
-        }
-    }
-}
-
-/// A segment that cannot be synced must not be relied on, nor tried again.
-pub(crate) fn end_after_failed_sync(error: &StorageError) -> ! {
-    tracing::error!("checkpoint failed: {error}");
-    std::process::abort();
 }

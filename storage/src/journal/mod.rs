@@ -43,6 +43,8 @@ use writer::Writer;
 const FILES_TO_REPLAY: u64 = 2;
 /// Most full files between two checkpoints.
 const FILES_APART_MAX: u64 = 4;
+/// So much is worth a write, though nobody waits for it.
+const WAITING_BYTES_MAX: u64 = 64 * 1024;
 
 /// How the journal is kept.
 #[derive(Debug, Clone)]
@@ -213,6 +215,8 @@ struct Submission {
     done: Option<Completion>,
     /// Without records: `done` waits for the checkpoints and removals before it only.
     of_checkpoints: bool,
+    /// It is written with whatever comes next.
+    can_wait: bool,
 }
 
 impl Submission {
@@ -222,6 +226,7 @@ impl Submission {
             records,
             done,
             of_checkpoints: false,
+            can_wait: false,
         }
     }
 
@@ -246,6 +251,8 @@ impl Submission {
 struct Queue {
     waiting: Vec<Submission>,
     bytes: u64,
+    /// Not all of `waiting` can wait.
+    is_due: bool,
     closed: bool,
     /// A full disk closes the journal instead of being waited for.
     ends_when_full: bool,
@@ -275,8 +282,9 @@ impl Shared {
                 return;
             }
             queue.bytes += submission.bytes as u64;
+            queue.is_due |= !submission.can_wait || queue.bytes >= WAITING_BYTES_MAX;
             queue.waiting.push(submission);
-            queue.idle
+            queue.idle && queue.is_due
         };
         if wake {
             self.filled.notify_one();
@@ -338,7 +346,19 @@ impl Journal {
     /// Queues records of one group; `done` runs when they are durable, and all before them of that
     /// group. Never waits. A closed journal takes nothing: the records and `done` are dropped.
     pub fn submit(&self, records: Vec<Record>, done: Option<Completion>) {
-        let submission = Submission::new(records, done);
+        self.submit_in_order(Submission::new(records, done));
+    }
+
+    /// As [`Journal::submit`], for records that are not worth a sync of their own: they are written
+    /// with the next ones, or for a barrier, or when the journal is closed.
+    pub fn submit_with_next(&self, records: Vec<Record>, done: Option<Completion>) {
+        self.submit_in_order(Submission {
+            can_wait: true,
+            ..Submission::new(records, done)
+        });
+    }
+
+    fn submit_in_order(&self, submission: Submission) {
         if let Some(submission) = self.shared.held.follow(submission) {
             self.push(submission);
         }

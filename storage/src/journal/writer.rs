@@ -66,14 +66,15 @@ impl Writer {
         loop {
             {
                 let mut queue = self.shared.queue.lock();
-                while queue.waiting.is_empty() && self.backlog.is_empty() {
-                    if queue.closed {
-                        return;
-                    }
+                while !queue.is_due && !queue.closed && self.backlog.is_empty() {
                     queue.idle = true;
                     self.shared.filled.wait(&mut queue);
                     queue.idle = false;
                 }
+                if queue.closed && queue.waiting.is_empty() && self.backlog.is_empty() {
+                    return;
+                }
+                queue.is_due = false;
                 std::mem::swap(&mut queue.waiting, &mut arrived);
             }
             self.backlog.extend(&mut arrived);

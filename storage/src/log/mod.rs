@@ -6,8 +6,9 @@
 //! is not committed yet; `read` reads up to one of the `readable` ends. `producers` recognises
 //! repeated batches, `transactions` knows which transactions are open and `txn_index` which were
 //! aborted, `epochs` knows the leader epochs, `shares` how far share groups are, `flush` makes it
-//! durable, `catch_up` copies it from another replica, `mend` replaces what the disk has damaged,
-//! `start` gives up old records, `compaction` those that later ones replace.
+//! durable and `together` many of them, `catch_up` copies it from another replica, `mend` replaces
+//! what the disk has damaged, `start` gives up old records, `compaction` those that later ones
+//! replace.
 
 mod ahead;
 mod append;
@@ -36,6 +37,7 @@ mod shares;
 mod slice;
 mod start;
 mod synced;
+mod together;
 mod transactions;
 mod txn_index;
 mod window;
@@ -59,6 +61,7 @@ pub use shares::{
     Spans, Tally,
 };
 pub use slice::Slice;
+pub use together::in_turn_to_sync;
 pub use transactions::TxnStanding;
 pub use txn_index::AbortedTransaction;
 

@@ -9,7 +9,7 @@ use super::synced::Synced;
 use super::txn_index::TxnIndex;
 use super::window::{View, Windows};
 use super::write::{Caching, forget, page_of, sync_range, write_all};
-use super::write_back::{WriteBack, send_soon};
+use super::write_back::{WriteBack, send, send_soon};
 use crate::batch::BatchHeader;
 use crate::blocks::SharedFile;
 use crate::error::StorageError;
@@ -444,7 +444,7 @@ impl Segment {
         caching: Caching,
     ) -> Result<(), StorageError> {
         let follows = part.start <= self.bytes() || self.synced.lock().goes_on_at(part.start);
-        sync_range(file, part.clone()).map_err(|e| StorageError::io(&self.path, e))?;
+        self.sync_part(file, part.clone())?;
         if caching == Caching::Drop {
             // Otherwise a batch before it is still to be written to its first page.
             let from = if follows {
@@ -456,6 +456,24 @@ impl Segment {
         }
         self.synced.lock().note_ahead(part);
         Ok(())
+    }
+
+    fn sync_part(&self, file: &File, part: Range<u64>) -> Result<(), StorageError> {
+        let is_last = part.end >= self.written_end();
+        sync_range(file, part, is_last).map_err(|e| StorageError::io(&self.path, e))
+    }
+
+    /// Sends to the disk what a sync would have to; how many bytes that is at most.
+    pub fn send_unsynced(&self) -> u64 {
+        // A file that is closed is synced.
+        let Some(file) = self.file.lock().handle.clone() else {
+            return 0;
+        };
+        let missing = self.synced.lock().missing(self.bytes());
+        let part = self.write_back.unsent(missing);
+        let bytes = part.end - part.start;
+        send(&file, part);
+        bytes
     }
 
     /// Makes everything published before the call durable, indexes included. Nobody who writes or
@@ -475,7 +493,7 @@ impl Segment {
         // What lies behind the end goes to the disk when the journal is to refer to it.
         let (file, end) = (self.file()?, self.bytes());
         let missing = self.synced.lock().missing(end);
-        sync_range(&file, missing.clone()).map_err(|e| StorageError::io(&self.path, e))?;
+        self.sync_part(&file, missing.clone())?;
         if caching == Caching::Drop {
             forget(&file, page_of(missing.start)..end);
         }

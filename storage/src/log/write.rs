@@ -50,8 +50,9 @@ pub fn write_all(file: &File, slices: &[IoSlice<'_>], at: u64) -> io::Result<u64
 }
 
 /// Makes a part of a file durable, and where it lies. The rest stays in memory until its turn comes,
-/// which `fdatasync` does not do: it knows whole files only.
-pub fn sync_range(file: &File, range: Range<u64>) -> io::Result<()> {
+/// which `fdatasync` does not do: it knows whole files only. That costs less, and is enough where the
+/// part `is_last`, with nothing behind it.
+pub fn sync_range(file: &File, range: Range<u64>, is_last: bool) -> io::Result<()> {
     let length = (range.end - range.start) as usize;
     if length == 0 {
         return Ok(());
@@ -60,6 +61,9 @@ pub fn sync_range(file: &File, range: Range<u64>) -> io::Result<()> {
     crate::test_disk::wait_for_disk()?;
     #[cfg(test)]
     crate::test_disk::note_synced(file, range.clone());
+    if is_last {
+        return file.sync_data();
+    }
     // Nothing is read or written through the mapping. It has to be one that could be written to: of
     // others the system takes every page for clean.
     let mapping = MmapOptions::new()
@@ -120,7 +124,7 @@ mod tests {
         let waits = (0..20).any(|_| {
             let file = written(dir.path(), 3);
             std::fs::remove_file(dir.path().join("file")).expect("removed");
-            sync_range(&file, MIB + 10..2 * MIB - 10).expect("synced");
+            sync_range(&file, MIB + 10..2 * MIB - 10, false).expect("synced");
             let dirty = |from| cached(&file, from..from + MIB).map(|pages| pages.dirty);
             let Some(synced) = dirty(MIB) else {
                 return true;
@@ -129,5 +133,15 @@ mod tests {
             dirty(0) == Some(MIB_PAGES) && dirty(2 * MIB) == Some(MIB_PAGES)
         });
         assert!(waits);
+    }
+
+    #[test]
+    fn a_last_part_is_on_the_disk() {
+        let Some(dir) = on_disk() else {
+            return;
+        };
+        let file = written(dir.path(), 2);
+        sync_range(&file, MIB + 10..2 * MIB, true).expect("synced");
+        assert!(cached(&file, MIB..2 * MIB).is_none_or(|pages| pages.dirty == 0));
     }
 }

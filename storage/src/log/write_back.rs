@@ -15,7 +15,7 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, LazyLock, Weak};
 
 /// So much is sent at a time. Where there are so many files that a checkpoint finds less in each,
-/// it is left to that: it syncs one after the other.
+/// it is left to that ([`super::together`]).
 const BYTES: u64 = 1024 * 1024;
 const SYNC_FILE_RANGE_WRITE: c_uint = 2;
 
@@ -53,8 +53,11 @@ static PARTS: LazyLock<SyncSender<Part>> = LazyLock::new(|| {
 
 /// Sends a part of a file to the disk, for a thread that may wait.
 pub fn send(file: &File, part: Range<u64>) {
-    let (from, bytes) = (part.start as i64, (part.end - part.start) as i64);
-    sync_file_range(file.as_raw_fd(), from, bytes, SYNC_FILE_RANGE_WRITE);
+    // To the system, no bytes would mean all.
+    if !part.is_empty() {
+        let (from, bytes) = (part.start as i64, (part.end - part.start) as i64);
+        sync_file_range(file.as_raw_fd(), from, bytes, SYNC_FILE_RANGE_WRITE);
+    }
 }
 
 /// The same for one that must not.
@@ -92,8 +95,13 @@ impl WriteBack {
         // The last page is about to be written to again.
         let whole = page_of(end);
         let sent = self.sent.swap(whole, Ordering::Relaxed);
-        // To the system, no bytes would mean all.
         (sent < whole).then_some(sent..whole)
+    }
+
+    /// What of `part` has not been sent.
+    pub fn unsent(&self, part: Range<u64>) -> Range<u64> {
+        let sent = self.sent.load(Ordering::Relaxed);
+        sent.clamp(part.start, part.end)..part.end
     }
 
     /// Says that the file is synced up to `end`.

@@ -16,6 +16,7 @@ fn submission(group: u64, tag: u64, bytes: usize) -> Submission {
         bytes,
         done: None,
         of_checkpoints: false,
+        can_wait: false,
     }
 }
 
@@ -27,6 +28,7 @@ fn barrier(tag: u64, run: &Arc<Mutex<Vec<u64>>>) -> Submission {
         bytes: 0,
         done: Some(Box::new(move || run.lock().push(tag))),
         of_checkpoints: false,
+        can_wait: false,
     }
 }
 
@@ -186,6 +188,7 @@ proptest! {
                     bytes: 0,
                     done: Some(Box::new(move || assert!(all_are(), "a barrier passed too early"))),
                     of_checkpoints: false,
+                    can_wait: false,
                 }]);
             }
             let records = records_of(&step, &groups);
@@ -206,6 +209,7 @@ proptest! {
                         assert_eq!(last + 1, number, "in the group's order");
                     })),
                     of_checkpoints: false,
+                    can_wait: false,
                 }]);
             }
             let mut checkpoints = None;
@@ -216,6 +220,7 @@ proptest! {
                     let all = Arc::new(Mutex::new(Vec::new()));
                     backlog.extend(&mut vec![Submission {
                         of_checkpoints: true,
+                        can_wait: false,
                         ..barrier(0, &all)
                     }]);
                     let batch = backlog.take(BATCH);
@@ -267,6 +272,7 @@ fn what_a_checkpoint_says_is_not_written_before_it() {
         bytes,
         done: None,
         of_checkpoints: false,
+        can_wait: false,
     });
     backlog.extend(&mut arrived);
     let mut written = Vec::new();
@@ -291,6 +297,7 @@ fn files_are_not_given_up_before_a_removal_is_durable() {
     };
     let barrier = Submission {
         of_checkpoints: true,
+        can_wait: false,
         ..barrier(0, &passed)
     };
     let bulk = (0..20).map(|tag| submission(2, tag, BATCH / 2));

@@ -7,6 +7,7 @@ mod inspect;
 mod model;
 mod recycling;
 mod references;
+mod with_next;
 
 use super::format::{BATCH_HEADER, BLOCK, blocks, record_bytes};
 use super::recovery::{list, recover};

@@ -1,6 +1,7 @@
 //! What a replica leaves in the page cache.
 
 use super::*;
+use crate::log::in_turn_to_sync;
 use crate::test_disk::{cached, on_disk};
 use std::fs::File;
 use std::ops::Range;
@@ -61,4 +62,34 @@ fn a_page_that_an_earlier_batch_will_end_in_is_not_forgotten() {
     sync_ahead(&log, 3, 1, &batch);
     let from = 2 * batch.len() as u64;
     assert_ne!(pages(&log, from..from + 1), Some(0));
+}
+
+/// Of logs with a batch of so many bytes each, how many have sent it when each has its turn to sync.
+fn sent_in_turn(logs: usize, bytes: usize) -> Option<Vec<usize>> {
+    let dir = on_disk()?;
+    let batch = Sample::of(1, bytes, 1).build();
+    let written = |number: usize| {
+        let dir = dir.path().join(number.to_string());
+        let log = open_with(&dir, LogConfig::default(), None).expect("the log opens");
+        apply_entry(&log, 1, &batch);
+        let file = File::open(&log.segments()[0].path).expect("the segment");
+        (log, file)
+    };
+    let all: Vec<(PartitionLog, File)> = (0..logs).map(written).collect();
+    let sent = |_| {
+        let is_sent = |(_, file): &(_, File)| Some(usize::from(cached(file, 0..0)?.dirty == 0));
+        all.iter().map(is_sent).sum()
+    };
+    let in_turn = in_turn_to_sync(&all, |(log, _)| Some(log));
+    in_turn.map(sent).collect()
+}
+
+#[test]
+fn logs_that_are_synced_in_turn_send_their_pages_some_at_a_time() {
+    let many = [[64; 64].as_slice(), &[70; 6]].concat();
+    for (bytes, expected) in [(1_000, many), (450_000, vec![5, 5, 5, 5, 5, 7, 7])] {
+        // The system may write everything at any moment, if others have written much.
+        let mut tries = (0..20).map(|_| sent_in_turn(expected.len(), bytes));
+        assert!(tries.any(|sent| sent.is_none_or(|sent| sent == expected)));
+    }
 }
