@@ -11,11 +11,13 @@ Keeps all as JSON; plot.py makes pictures of it.
   curves.py --partitions 10000 --failover --sizes ''    10,000 partitions alone
   curves.py --partitions 10,50 --sizes 100,1024 --records 20000 --gb 0.02 --settle 1 --warm-up 1    to try it
 """
+import contextlib
 import pathlib
 import sys
 import time
+import typing
 
-from measure import load, options, processes, report
+from measure import clusters, load, options, processes, report
 
 IDLE_SECONDS = 10
 SIZED_PARTITIONS = 6
@@ -40,6 +42,8 @@ def parse():
     parser.add_argument("--writes", type=options.number(int, 0), default=0,
                         help="small batches to each partition after that, to see whether memory grows; default 0")
     parser.add_argument("--failover", action="store_true", help="kill a broker after the load on partitions")
+    parser.add_argument("--failover-rate", type=options.number(int, 0), default=0, metavar="RECORDS",
+                        help="of 200 B a second, to all partitions, while it is killed; default 0")
     parser.add_argument("--json", type=pathlib.Path, default=load.BUILT / "curves.json", metavar="FILE",
                         help="default target/bench/curves.json")
     return parser.parse_args()
@@ -76,7 +80,8 @@ def with_partitions(system, arguments, count):
         if arguments.writes:
             point |= written_often(cluster, count, arguments.writes)
         if arguments.failover:
-            point |= failover(cluster, count)
+            with going_on(cluster, arguments.failover_rate):
+                point |= failover(cluster, count)
     return point
 
 
@@ -89,6 +94,17 @@ def written_often(cluster, partitions, writes):
         point[f"memory_after_{done}"] = max(processes.resident_mib([pid]) for pid in cluster.pids)
         options.say(f"  {point}")
     return point
+
+
+@contextlib.contextmanager
+def going_on(cluster: clusters.Cluster, rate: int) -> typing.Iterator[None]:
+    """Producers write `rate` records a second meanwhile, and have for a while."""
+    with contextlib.ExitStack() as loads:
+        if rate:
+            flags = {"topic": "curve", "rate": rate, "seconds": 120, "size": 200, "linger": "20ms"}
+            loads.enter_context(load.Background("offer", cluster.bootstrap, **flags))
+            time.sleep(3)
+        yield
 
 
 def failover(cluster, partitions):

@@ -184,8 +184,14 @@ def play_single(system, options, chosen):
 def play_disk(system, options, _chosen):
     """No broker runs."""
     with system(options) as cluster:
+        late = disk.small_writes_ms(cluster.folder, cluster.nodes, max(1, 10 * options.scale))
+        yield {f"disk.{name}": ms for name, ms in late.items()}
         total = records(options, 1_000_000) * 1024
         yield {f"disk.{files}": disk.synced_bytes_per_second(cluster.folder, files, total) for files in (1, 8)}
+        # About what gathers for one sync of a segment under these loads.
+        for case, files, batch in (("disk_six", 3 * PARTITIONS, 250_000), ("disk_many", 3 * MANY, 100_000)):
+            alone = disk.segments_alone(cluster.folder, files, batch, 3 * total)
+            yield {f"{case}.{name}": value for name, value in alone.items()}
 
 
 def play_tls(system, options, _chosen):
@@ -343,6 +349,13 @@ ROWS = [
     Row("produce_one_large.bytes", "– in batches of 1 MB: MB/s", "{:.0f}", MB),
     Row("disk.1", "the disk alone, synced writes of 1 MiB: MB/s", "{:.0f}", MB),
     Row("disk.8", "– eight at a time: MB/s", "{:.0f}", MB),
+    Row("disk_six.bytes", "– 18 files, 250 KB appended and synced in turn: MB/s", "{:.0f}", MB),
+    Row("disk_six.cpu_per_gb", "– the kernel's CPU time for that, s per GB", "{:.1f}"),
+    Row("disk_many.bytes", "– 3,000 files, 100 KB appended and synced in turn: MB/s", "{:.0f}", MB),
+    Row("disk_many.cpu_per_gb", "– the kernel's CPU time for that, s per GB", "{:.1f}"),
+    Row("disk.p50", "– three programs, 1,000 synced writes of 4 KiB a second each: p50, ms", "{:.2f}"),
+    Row("disk.p99", "– p99, ms", "{:.2f}"),
+    Row("disk.p99.9", "– p99.9, ms", "{:.1f}"),
     Row("plain_produce.bytes", "produce 1 KiB, 6 partitions, RF 3, in plain text: MB/s", "{:.0f}", MB),
     Row("tls_produce.bytes", "– over TLS: MB/s", "{:.0f}", MB),
     Row("tls_produce.cpu_per_gb", "– over TLS: CPU of all brokers, s per GB", "{:.1f}"),

@@ -3,13 +3,22 @@
 import contextlib
 import mmap
 import os
+import resource
+import shutil
 import time
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
+from itertools import chain
 from pathlib import Path
 
 SECTOR_BYTES = 512
 WRITE_BYTES = 1 << 20
 HUGE_PAGE_BYTES = 2 << 20
+# As many as three brokers sync at a time.
+SYNCS_MAX = 96
+# Of a journal that gets single records.
+BLOCK = 4096
+FILE_BYTES = 64 << 20
+PER_SECOND = 1000
 
 
 def counters(folder: Path) -> dict[str, int]:
@@ -53,3 +62,71 @@ def synced_bytes_per_second(folder: Path, files: int, total: int) -> float:
     finally:
         for path in paths:
             path.unlink(missing_ok=True)
+
+
+def append_synced(files: list[int], data: bytes, rounds: int) -> None:
+    for _ in range(rounds):
+        for file in files:
+            os.write(file, data)
+            os.fdatasync(file)
+
+
+def segments_alone(
+    folder: Path, count: int, batch: int, total: int
+) -> dict[str, float]:
+    """Bytes a second, and CPU seconds per GB, of files that grow as segments do.
+
+    Each has a folder, and gets a batch in its turn, through the page cache, which is then synced.
+    """
+    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    data, rounds = os.urandom(batch), max(1, total // count // batch)
+    threads = min(count, SYNCS_MAX)
+    with contextlib.ExitStack() as at_end:
+        at_end.callback(shutil.rmtree, folder / "segments", ignore_errors=True)
+        files = []
+        for number in range(count):
+            own = folder / "segments" / str(number)
+            own.mkdir(parents=True)
+            files.append(os.open(own / "log", os.O_CREAT | os.O_WRONLY))
+            at_end.callback(os.close, files[-1])
+        os.sync()
+        shares = [files[first::threads] for first in range(threads)]
+        began, spent = time.monotonic(), os.times().system
+        with ThreadPoolExecutor(threads) as pool:
+            list(pool.map(lambda share: append_synced(share, data, rounds), shares))
+        written = count * rounds * batch
+        return {
+            "bytes": written / (time.monotonic() - began),
+            "cpu_per_gb": (os.times().system - spent) / written * 1e9,
+        }
+
+
+def lateness(path: Path, seconds: float) -> list[float]:
+    file = os.open(path, os.O_CREAT | os.O_RDWR | os.O_DIRECT | os.O_DSYNC)
+    try:
+        # Blocks that were written once are synced sooner, as those of a journal are.
+        whole = mmap.mmap(-1, FILE_BYTES)
+        os.pwrite(file, whole, 0)
+        block = memoryview(whole)[:BLOCK]
+        began, late = time.monotonic(), []
+        for number in range(int(seconds * PER_SECOND)):
+            due = began + number / PER_SECOND
+            time.sleep(max(0.0, due - time.monotonic()))
+            os.pwrite(file, block, number * BLOCK % FILE_BYTES)
+            late.append(time.monotonic() - due)
+        return late
+    finally:
+        os.close(file)
+        path.unlink()
+
+
+def small_writes_ms(folder: Path, writers: int, seconds: float) -> dict[str, float]:
+    """How late synced writes of a block end, of programs that make a thousand a second each."""
+    paths = [folder / f"synced-{number}" for number in range(writers)]
+    with ProcessPoolExecutor(writers) as pool:
+        each = pool.map(lateness, paths, [seconds] * writers)
+        late = sorted(chain.from_iterable(each))
+    shares = {"p50": 0.5, "p99": 0.99, "p99.9": 0.999}
+    found = {name: late[int(len(late) * share)] for name, share in shares.items()}
+    return {name: at * 1000 for name, at in (found | {"longest": late[-1]}).items()}
