@@ -85,3 +85,12 @@ restart_broker() {
   if [ -n "${INTEROP_KAFKA:-}" ]; then sed -i "$1s/.*/$!/" "$INTEROP_KAFKA/pids"; fi
   await 60 "broker $1 to serve again" kcat -L -b "${SERVERS[$1 - 1]}" -m 2
 }
+
+leaders_are_home() { [ "$("$TIDELOG_BIN" topic elect --bootstrap "$BOOTSTRAP")" = "nothing to elect" ]; }
+
+# Gives a restarted broker its partitions back. By themselves they would move half a minute later, with the groups
+# whose coordinators they are, in the middle of a check that expects no fault: Java says goodbye to a coordinator only
+# once, so a member that closes just then stays until its session ends.
+settle_cluster() {
+  [ -n "${INTEROP_KAFKA:-}" ] || await 30 "the preferred replicas to lead" leaders_are_home
+}
