@@ -59,11 +59,12 @@ delegation_tokens_tool() {
   bearer_java ann DelegationTokenCommand --create --max-life-time-period -1 --renewer-principal User:bob | tee "$told"
   hmac=$(grep -oE '[A-Za-z0-9+/]{80,}={0,2}' "$told" | head -1)
   bearer_java ann DelegationTokenCommand --describe --owner-principal User:ann | tee "$told"
-  grep -qF "$hmac" "$told" && grep -q 'User:bob' "$told"
+  grep -qF "$hmac" "$told"
+  grep -q 'User:bob' "$told"
   bearer_java ann DelegationTokenCommand --renew --renew-time-period 3600000 --hmac "$hmac"
   bearer_java ann DelegationTokenCommand --expire --expiry-time-period -1 --hmac "$hmac"
   bearer_java ann DelegationTokenCommand --describe | tee "$told"
-  ! grep -qF "$hmac" "$told"
+  fails grep -qF "$hmac" "$told"
 }
 
 # records CONFIG TOPIC: written and read back.

@@ -134,7 +134,7 @@ both_logins() {
 }
 
 refused_login() {
-  ! login "$1" "$2" "login-wrong-$1" SCRAM-SHA-256 ann wrong > "$WORK/logins/refused.txt" 2>&1
+  fails login "$1" "$2" "login-wrong-$1" SCRAM-SHA-256 ann wrong > "$WORK/logins/refused.txt" 2>&1
   grep -qiE 'authenticat|credential' "$WORK/logins/refused.txt"
 }
 

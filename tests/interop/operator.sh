@@ -67,9 +67,9 @@ features_tool() {
   grep -q 'group.version was upgraded to 1' "$told"
   kafka_tool FeatureCommand upgrade --release-version 4.3 | tee "$told"
   grep -q 'metadata.version was upgraded to' "$told"
-  ! kafka_tool FeatureCommand upgrade --feature group.version=9 > "$told"
+  fails kafka_tool FeatureCommand upgrade --feature group.version=9 > "$told"
   grep -q 'does not support this feature' "$told"
-  ! kafka_tool FeatureCommand downgrade --feature metadata.version=1 > "$told"
+  fails kafka_tool FeatureCommand downgrade --feature metadata.version=1 > "$told"
   grep -q 'cannot be downgraded' "$told"
   kafka_tool FeatureCommand describe | tee "$told"
   grep -qE 'Feature: group.version[[:space:]].*FinalizedVersionLevel: 1[[:space:]]' "$told"
@@ -89,13 +89,13 @@ client_metrics_tool() {
   kafka_tool ClientMetricsCommand --alter --name lags --interval ''
   kafka_tool ClientMetricsCommand --describe | tee "$told"
   grep -q 'interval.ms=300000$' "$told"
-  ! kafka_tool ClientMetricsCommand --alter --name lags --interval 99 > "$told"
+  fails kafka_tool ClientMetricsCommand --alter --name lags --interval 99 > "$told"
   grep -q 'interval must be between 100 and 3600000' "$told"
   kafka_tool ClientMetricsCommand --list | tee "$told"
   grep -qx lags "$told"
   kafka_tool ClientMetricsCommand --delete --name lags
   kafka_tool ClientMetricsCommand --list | tee "$told"
-  ! grep -q lags "$told"
+  fails grep -q lags "$told"
 }
 
 # The JSON of a reassignment of two partitions.

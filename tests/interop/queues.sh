@@ -54,7 +54,8 @@ queues_tools() {
   await 60 "VerifiableShareConsumer to acknowledge" grep -q offsets_acknowledged "$WORK/share.verified"
   share_groups --describe --group "$group" --members | tee "$told"
   grep -q "^$group .*$topic:0" "$told"
-  ! share_groups --delete --group "$group" | tee "$told" | grep -q 'was successful'
+  share_groups --delete --group "$group" | tee "$told" || true
+  grep -q GroupNotEmptyException "$told"
   kill "$verified"
   wait "$verified" || true
   [ "$(share_lag "$group")" = 0 ]

@@ -25,7 +25,7 @@ quotas_tool() {
   kafka_configs --describe --entity-type ips | tee "$told"
   grep -q "ip '10.0.0.7' are connection_creation_rate=1000.0" "$told"
 
-  ! kafka_configs --alter --add-config producer_byte_rate=0 --entity-type users --entity-name ann > "$told"
+  fails kafka_configs --alter --add-config producer_byte_rate=0 --entity-type users --entity-name ann > "$told"
   grep -q 'Quota producer_byte_rate must be greater than 0' "$told"
 
   kafka_configs --alter --delete-config producer_byte_rate,request_percentage --entity-type users --entity-name ann
@@ -34,7 +34,7 @@ quotas_tool() {
   kafka_configs --alter --delete-config controller_mutation_rate --entity-type clients --entity-default
   kafka_configs --alter --delete-config connection_creation_rate --entity-type ips --entity-name 10.0.0.7
   kafka_configs --describe --entity-type clients | tee "$told"
-  ! grep -q controller_mutation_rate "$told"
+  fails grep -q controller_mutation_rate "$told"
 }
 
 # kafka-producer-perf-test NAME RECORDS: what its metrics say of itself.

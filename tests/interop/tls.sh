@@ -73,7 +73,7 @@ tls_kcat() {
   seq 1 20000 | kcat -P -q -b "$1" -t "$2" "${secure[@]}" -X acks=all
   [ "$(kcat -C -q -e -b "$1" -t "$2" -o beginning "${secure[@]}" | sort -n | uniq | wc -l)" = 20000 ]
   # Without a certificate nobody gets in.
-  ! timeout 5 kcat -L -b "$1" -X security.protocol=ssl -X "ssl.ca.location=$files/ca.pem"
+  fails timeout 5 kcat -L -b "$1" -X security.protocol=ssl -X "ssl.ca.location=$files/ca.pem"
 }
 
 tls_python() {
