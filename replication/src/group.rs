@@ -263,6 +263,13 @@ impl Group {
         leader == Some(self.context.broker) && leader_epoch(self.machine.applied_term()) >= epoch
     }
 
+    /// Follows a leader that lives, and has applied all that it missed.
+    pub fn is_abreast(&self) -> bool {
+        let is_alive = |leader| self.context.transport.is_alive(leader);
+        let applied = self.machine.applied_end();
+        self.leader().0.is_some_and(is_alive) && self.look(|raft| raft.is_abreast(applied))
+    }
+
     /// Queues a command; the order of calls is the order in the log.
     pub fn propose(
         self: &Arc<Self>,

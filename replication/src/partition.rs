@@ -306,6 +306,13 @@ impl Partition {
         }
     }
 
+    /// Whether this is a follower whose log ends where its leader's does, but for what is on its way.
+    /// Any other may lack records that were acknowledged long ago: after a start, it has only those
+    /// of its last checkpoint.
+    pub fn is_abreast(&self) -> bool {
+        self.group.is_abreast()
+    }
+
     /// Replicas whose logs are close behind the leader's and whose brokers are alive. On the leader
     /// it is exact; elsewhere it is the replicas on living brokers.
     pub fn in_sync_replicas(&self) -> Vec<BrokerId> {

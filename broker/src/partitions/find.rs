@@ -13,7 +13,7 @@ pub enum PartitionError {
     Unknown,
     #[error("there is no topic with this id")]
     UnknownTopicId,
-    /// Another broker leads it, or has a replica.
+    /// Another broker leads it, has a replica, or may have more of it.
     #[error("this broker does not serve the partition")]
     NotHere,
     #[error("the partition has had another leader since")]

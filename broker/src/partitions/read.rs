@@ -1,7 +1,8 @@
 //! Reads batches of records from this broker's replicas, and waits for more.
 //!
 //! The log holds committed batches only, so any replica may serve a consumer (KIP-392), and nothing
-//! has to be clamped to a high watermark.
+//! has to be clamped to a high watermark. But an answer without records says that there are none,
+//! and readers stop at that: a follower gives it only when it is abreast of its leader.
 
 use super::find::{Found, PartitionError, find_partition, find_topic};
 use crate::blocking::blocking;
@@ -230,15 +231,7 @@ impl Pass<'_> {
     fn read(&mut self, topic: &Topic, wanted: &Wanted<'_>, waiter: &Arc<Notify>) -> Read {
         let found = match find_partition(self.cluster, topic, wanted.partition, wanted.epoch) {
             Ok(found) => found,
-            Err(error) => {
-                let is_misled = matches!(error, PartitionError::NotHere | PartitionError::OldEpoch);
-                return Read {
-                    leader: is_misled
-                        .then(|| self.leader_of(topic, wanted.partition))
-                        .flatten(),
-                    ..self.failed(error.into())
-                };
-            }
+            Err(error) => return self.turn_away(topic, wanted.partition, error),
         };
         // Before the read, so that nothing that comes after it is missed.
         found.partition.notify_on_change(waiter);
@@ -250,7 +243,22 @@ impl Pass<'_> {
                 ..Read::default()
             };
         }
-        self.read_log(wanted, &found)
+        // Before the read as well, or it might be said of more than was read.
+        let knows_end = found.leads || found.partition.is_abreast();
+        let read = self.read_log(wanted, &found);
+        if !knows_end && read.error.is_none() && read.records.is_empty() {
+            return self.turn_away(topic, wanted.partition, PartitionError::NotHere);
+        }
+        read
+    }
+
+    /// Tells no ends: librdkafka takes a high watermark at its offset for the end, whatever the error.
+    fn turn_away(&mut self, topic: &Topic, index: i32, error: PartitionError) -> Read {
+        let is_misled = matches!(error, PartitionError::NotHere | PartitionError::OldEpoch);
+        Read {
+            leader: is_misled.then(|| self.leader_of(topic, index)).flatten(),
+            ..self.failed(error.into())
+        }
     }
 
     fn read_log(&mut self, wanted: &Wanted<'_>, found: &Found) -> Read {

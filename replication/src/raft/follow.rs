@@ -75,11 +75,32 @@ impl<A> Raft<A> {
         id.index < self.committed || self.terms.at(id.index) == Some(id.term)
     }
 
+    /// Whether a follower that has applied what is before `applied` has made up for all that it
+    /// missed, while it did not run, had another leader, or heard of none. From then on it lacks only
+    /// what is on its way.
+    pub fn is_abreast(&self, applied: u64) -> bool {
+        self.abreast_from.is_some_and(|end| applied >= end)
+    }
+
+    /// Notes what there is to make up for. Only a leader that has committed an entry of its own knows
+    /// all that is committed.
+    fn note_missed(&mut self, commit: Option<LogId>, was_away: bool) {
+        let Some(commit) = commit.filter(|id| id.term == self.vote.term) else {
+            return;
+        };
+        let end = commit.index + 1;
+        if self.abreast_from.is_none() || was_away && end > self.end() {
+            self.abreast_from = Some(end);
+        }
+    }
+
     /// Takes a leader's entries.
     pub fn append(&mut self, now: Instant, append: Append, from: A, out: &mut impl Outside<A>) {
+        let was_away = !self.promised(now);
         if !self.follow(now, append.vote, out) {
             return out.answer(from, Answer::Outvoted(self.vote));
         }
+        self.note_missed(append.commit, was_away);
         if append.has_gaps() {
             return out.answer(from, Answer::Refused("these entries have gaps"));
         }
@@ -132,6 +153,7 @@ impl<A> Raft<A> {
             out.answer(from, Answer::Copied(self.vote));
             return false;
         }
+        self.note_missed(Some(copy.last), true);
         if self.copying.is_some() {
             out.answer(from, Answer::Refused("this replica is copying"));
             return false;

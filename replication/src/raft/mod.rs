@@ -126,6 +126,8 @@ pub struct Raft<A> {
     role: Role,
     /// When the leader that the vote names was heard last.
     heard: Option<Instant>,
+    /// How much a follower must have applied to be abreast of that leader, once it was told.
+    abreast_from: Option<u64>,
     /// When it last gave its vote to another.
     gave_vote: Option<Instant>,
     /// The leader wants this replica to take over once its log has this end.
@@ -162,6 +164,7 @@ impl<A> Raft<A> {
             memberships,
             role: Role::Following,
             heard: None,
+            abreast_from: None,
             gave_vote: None,
             heir_from: None,
             copying: None,
@@ -275,6 +278,7 @@ impl<A> Raft<A> {
     fn set_vote(&mut self, vote: Vote, out: &mut impl Outside<A>) {
         self.vote = vote;
         self.heir_from = None;
+        self.abreast_from = None;
         self.begun += 1;
         self.vote_write = self.begun;
         out.save_vote(vote, self.begun);

@@ -11,7 +11,7 @@ use kafka_protocol::messages::{
     BrokerId, FetchRequest, FetchResponse, ListOffsetsRequest, ProduceRequest,
 };
 use tidelog_tests::batch::Batch;
-use tidelog_tests::read::topic_name;
+use tidelog_tests::read::{self, topic_name};
 use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, topics, wait};
 use uuid::Uuid;
@@ -470,4 +470,60 @@ async fn a_replica_in_the_clients_rack_serves_it() -> Result<()> {
     let response = follower.call(&before, 12).await?;
     ensure!(codes(&response) == [ResponseError::OffsetOutOfRange.code()]);
     Ok(())
+}
+
+/// kcat and every other reader that stops at the end would take part of a partition for all of it.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_that_may_be_behind_tells_of_no_end() -> Result<()> {
+    const END: i64 = 2;
+    let mut cluster = Cluster::start().await?;
+    // Without one of its two replicas it has no leader, and the cluster goes on.
+    topics::create(&cluster, "ends", 1, 2).await?;
+    let described = topics::metadata(&cluster, 1, "ends").await?;
+    let replicas = &described.topics[0].partitions[0].replica_nodes;
+    let (first, second) = (replicas[0].0, replicas[1].0);
+    let topic = Topic {
+        name: "ends",
+        id: Uuid::nil(),
+    };
+    let ask = async |cluster: &Cluster, broker, offset| {
+        let mut wire = Wire::connect(cluster.broker(broker).kafka).await?;
+        read::fetch(&mut wire, topic.name, 0, offset).await
+    };
+    let refused = (ResponseError::NotLeaderOrFollower.code(), -1);
+    let until = async |cluster: &Cluster, broker, offset, expected| {
+        let what = format!("{expected:?} from broker {broker}");
+        wait::until(&what, RECOVERY_LIMIT, async || {
+            let told = ask(cluster, broker, offset).await?;
+            Ok(((told.error_code, told.high_watermark) == expected).then_some(()))
+        })
+        .await
+    };
+    wait::until("the preferred replica serves", RECOVERY_LIMIT, async || {
+        read::leaders_end_offset(cluster.broker(first).kafka, topic.name, 0).await?;
+        Ok(Some(()))
+    })
+    .await?;
+    let mut wire = Wire::connect(cluster.broker(first).kafka).await?;
+    topic.produce(&mut wire, 0, 2).await?;
+    until(&cluster, second, END, (0, END)).await?;
+
+    // Without its leader a follower serves what it has, and no more.
+    cluster.broker_mut(first).kill()?;
+    until(&cluster, second, END, refused).await?;
+    until(&cluster, second, 0, (0, END)).await?;
+
+    // One that starts has the records in its journal, and does not know that they are committed.
+    cluster.broker_mut(second).kill()?;
+    cluster.restart(first).await?;
+    for offset in 0..=END {
+        let told = ask(&cluster, first, offset).await?;
+        let has_records = told.records.as_ref().is_some_and(|r| !r.is_empty());
+        let is_refused = told.error_code != 0 && told.high_watermark != offset;
+        ensure!(has_records || is_refused, "at {offset}: {told:?}");
+    }
+
+    cluster.restart(second).await?;
+    until(&cluster, first, END, (0, END)).await?;
+    until(&cluster, second, END, (0, END)).await
 }

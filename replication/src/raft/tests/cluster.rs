@@ -5,7 +5,7 @@ use super::super::{Answer, Ask, CopyOf};
 use super::node::{Effect, Node};
 use crate::ids::BrokerId;
 use crate::lease::COUNTED_ON;
-use crate::types::{Command, Payload, RaftEntry, Vote};
+use crate::types::{Command, Payload, RaftEntry, Vote, end_of};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -48,6 +48,8 @@ pub struct Cluster {
     truth: Vec<RaftEntry>,
     /// Who has led in a term.
     leaders: BTreeMap<u64, BrokerId>,
+    /// How much was applied anywhere when a node crashed last, and the greatest term then.
+    missed: BTreeMap<BrokerId, (u64, u64)>,
     proposed: i64,
     shows: bool,
 }
@@ -66,6 +68,7 @@ impl Cluster {
             copies: Vec::new(),
             truth: Vec::new(),
             leaders: BTreeMap::new(),
+            missed: BTreeMap::new(),
             proposed: 0,
             shows: std::env::var("RAFT_SHOW").is_ok(),
         };
@@ -127,6 +130,19 @@ impl Cluster {
         }
         self.apply(id);
         self.check_leases();
+        self.check_abreast(id);
+    }
+
+    /// One that is abreast has all of earlier terms, and all from before its start, unless its
+    /// leader was replaced by then.
+    fn check_abreast(&self, id: BrokerId) {
+        let Node { raft, hands, .. } = &self.nodes[&id];
+        let applied = end_of(hands.applied);
+        if raft.is_abreast(applied) {
+            assert_eq!(hands.applied.map(|last| last.term), Some(raft.term()));
+            let (missed, term) = self.missed.get(&id).copied().unwrap_or_default();
+            assert!(applied >= missed || raft.term() < term, "{id} is behind");
+        }
     }
 
     fn apply(&mut self, id: BrokerId) {
@@ -234,6 +250,9 @@ impl Cluster {
     }
 
     fn crash(&mut self, id: BrokerId) {
+        let terms = self.nodes.values().map(|node| node.raft.term());
+        let missed = (self.truth.len() as u64, terms.max().unwrap_or(0));
+        self.missed.insert(id, missed);
         let node = self.nodes.remove(&id).expect("a node");
         let numbers = &mut self.numbers;
         let node = node.crash(self.now, |lost| numbers.below(lost as u64 + 1) as usize);
@@ -396,6 +415,7 @@ impl Cluster {
             let has = node.hands.applied.map_or(0, |last| last.index + 1);
             assert_eq!(has, self.truth.len() as u64, "node {id} lacks something");
             assert!(node.is_synced());
+            assert!(node.raft.leads() || node.raft.is_abreast(has), "node {id}");
         }
     }
 }

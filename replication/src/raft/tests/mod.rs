@@ -1,6 +1,7 @@
 //! Whole groups of cores in one thread: a seed decides what happens next. Messages take any time,
 //! connections break, disks are behind, and replicas crash with what their disks hold.
 
+mod abreast;
 mod cluster;
 mod node;
 mod standing;
