@@ -128,12 +128,19 @@ impl Group {
             .for_each(|membership| memberships.push(membership));
         let applied = machine.applied_end();
         let raft = Raft::new(context.broker, vote, terms, applied, memberships);
-        let group = Arc::new(Group {
+        let told = Told::new(raft.leader(), leader_epoch(raft.term()));
+        if let Some(leader) = told.info() {
+            context.leaders.remembered(id, leader);
+            if let Machine::Partition(log) = &machine.machine {
+                log.set_leads(false);
+            }
+        }
+        Arc::new(Group {
             id,
             log,
             machine,
             inbox: Inbox::default(),
-            told: AtomicU64::new(0),
+            told: AtomicU64::new(told.0),
             state: Mutex::new(State {
                 raft,
                 committed: applied,
@@ -149,9 +156,7 @@ impl Group {
             context,
             round: Mutex::default(),
             ended: AtomicBool::new(false),
-        });
-        group.look(|raft| group.tell_leader(raft.leader(), raft.term()));
-        group
+        })
     }
 
     /// Looks at the Raft core.

@@ -89,7 +89,7 @@ impl Handler for Incoming {
             return;
         };
         if let Some(to) = shared.transport.peer(peer) {
-            to.send(0, shared.leaders.own());
+            shared.leaders.tell_own(&to);
         }
         if shared.transport.cluster_exists()
             && let Some(metadata) = shared.group(crate::node::METADATA_GROUP)

@@ -123,3 +123,32 @@ async fn preferred_of(cluster: &Cluster, broker: BrokerId) -> Result<Vec<i32>> {
         .filter_map(|partition| partition.replica_nodes.first().map(|node| node.0))
         .collect())
 }
+
+/// Or clients would go back and forth between it and its successor, by whom they ask.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_was_started_again_is_not_named_until_it_is_elected() -> Result<()> {
+    let mut cluster = Cluster::start().await?;
+    // Without one of its two replicas it has no leader, and the cluster goes on.
+    topics::create(&cluster, TOPIC, 1, 2).await?;
+    let described = topics::metadata(&cluster, 1, TOPIC).await?;
+    let replicas = &described.topics[0].partitions[0].replica_nodes;
+    let (first, second) = (replicas[0].0, replicas[1].0);
+    let asked = 1 + 2 + 3 - first - second;
+    let until_named = async |cluster: &Cluster, leaders: &[BrokerId]| {
+        let what = format!("one of {leaders:?} as the leader");
+        wait::until(&what, RECOVERY_LIMIT, async || {
+            let told = topics::metadata(cluster, asked, TOPIC).await?;
+            let lives = told.brokers.iter().any(|broker| broker.node_id == first);
+            let named = told.topics[0].partitions[0].leader_id.0;
+            Ok((lives && leaders.contains(&named)).then_some(()))
+        })
+        .await
+    };
+    until_named(&cluster, &[first]).await?;
+    cluster.broker_mut(second).kill()?;
+    cluster.broker_mut(first).kill()?;
+    cluster.restart(first).await?;
+    until_named(&cluster, &[-1]).await?;
+    cluster.restart(second).await?;
+    until_named(&cluster, &[first, second]).await
+}

@@ -66,7 +66,7 @@ impl Node {
             config.tls.clone(),
         );
         transport.set_cluster(&config.cluster_id);
-        let leaders = LeaderTable::new(config.broker, &transport);
+        let leaders = LeaderTable::new(config.broker, Arc::downgrade(&transport));
         let rebuild = Rebuild::of(&config.data_dir);
         let write_ahead = WriteAhead {
             allowed: AtomicBool::new(false),
