@@ -1,7 +1,6 @@
 """Apache Iggy: three servers, each partition replicated to all of them, its own `iggy-bench`.
 
-Releases have no cluster yet. `cargo build --release -p server -p iggy-bench` in its sources builds both programs
-(Debian: `libhwloc-dev`), and `IGGY` names the folder that has them and `config.toml` of the sources' `core/server`.
+The user supplies the programs: `IGGY` names a directory with `iggy-server`, `iggy-bench` and the server's `config.toml`.
 """
 
 import functools
