@@ -1,23 +1,27 @@
 #!/usr/bin/env python3
-"""Tidelog beside Apache Kafka, in turn and in one sitting: the table of docs/benchmarks.md.
+"""Tidelog beside Apache Kafka, in turn and in one run: the table of docs/benchmarks.md.
 
-In each round every system gets fresh brokers, one system after the other, so that a slow quarter of an hour of the
-machine falls on all of them. The load is one franz-go client (tests/bench/load), idempotent with acks=all. CPU and
-memory are those of all brokers together, from /proc.
+Every system gets one cluster. Each JVM is warmed up once, with the loads to be measured, for five to ten minutes: until
+three consecutive samples agree within 10 %. Other systems run the loads once. Then the clusters are sampled in turn,
+so that a slow period of the machine affects all of them, and topics are deleted between samples. The cases idle_empty,
+idle_many, start and recovery measure brokers that have just started, so each of their samples gets a new cluster.
+
+The load is one franz-go client (tests/bench/load), idempotent with acks=all. CPU and memory are those of all brokers
+together, from /proc. The data stays below 20 GB on a disk and 8 GB on tmpfs.
 
 Prints a Markdown table with the median and the range of all rounds, and keeps the samples as JSON.
 
-  compare.py                                     all cases; one to two hours
+  compare.py                                     all cases; about two hours
   compare.py --cases produce1k,latency           some of them
   compare.py --systems tidelog,kafka,kafka-fsync also beside Kafka that syncs before it acknowledges
-  compare.py --cases queue --kafka-version 4.4.0  share groups, and RabbitMQ's quorum queues beside them
-  compare.py --scale 0.01 --samples 1 --warm-up 2 --settle 2 --recovery-gb 0.1 --waiting 10000
-                                                  to try the program
+  compare.py --cases queue                       share groups, and RabbitMQ's quorum queues beside them
+  compare.py --scale 0.01 --samples 1 --warm-up 0 --warm-up-limit 0 --settle 2 --recovery-gb 0.1 --waiting 10000
+                                                 to try the program
 """
 import pathlib
 import sys
 
-from measure import cases, load, options, processes
+from measure import cases, load, options, processes, rounds, space
 from measure.report import Samples, table
 
 
@@ -28,17 +32,24 @@ def parse():
     parser.add_argument("--samples", type=options.number(int, 1), default=3, help="rounds; default 3")
     parser.add_argument("--scale", type=options.number(float, 0.0001, 100), default=1, metavar="FACTOR",
                         help="of how many records are written and read; default 1")
-    parser.add_argument("--warm-up", type=options.number(float, 0), default=30, metavar="SECONDS",
-                        help="of load before anything counts, which a JVM needs; default 30")
+    parser.add_argument("--warm-up", type=options.number(float, 0), default=300, metavar="SECONDS",
+                        help="the shortest warm-up of a JVM; default 300")
+    parser.add_argument("--warm-up-limit", type=options.number(float, 0), default=600, metavar="SECONDS",
+                        help="ends a warm-up whose samples still disagree, which the output reports; default 600")
     parser.add_argument("--settle", type=options.number(float, 0), default=30, metavar="SECONDS",
                         help="before idle brokers are looked at; default 30")
-    parser.add_argument("--recovery-gb", type=options.number(float, 0.001), default=20, metavar="GB",
-                        help="on the disk of each broker when all are killed; default 20")
-    parser.add_argument("--waiting", type=options.number(int, 1000), default=10_000_000, metavar="JOBS",
-                        help="in a queue when its memory is looked at; default 10,000,000")
+    parser.add_argument("--recovery-gb", type=options.number(float, 0.001), metavar="GB",
+                        help="on the disk of each broker when all are killed; default 5, on tmpfs 2")
+    parser.add_argument("--waiting", type=options.number(int, 1000), default=1_000_000, metavar="JOBS",
+                        help="in a queue when its memory is looked at; default 1,000,000")
     parser.add_argument("--json", type=pathlib.Path, default=load.BUILT / "compare.json", metavar="FILE",
                         help="default target/bench/compare.json")
-    return parser.parse_args()
+    arguments = parser.parse_args()
+    if arguments.warm_up_limit < arguments.warm_up:
+        parser.error("--warm-up-limit must not be less than --warm-up")
+    if arguments.recovery_gb is None:
+        arguments.recovery_gb = 2 if space.is_tmpfs(arguments.work) else 5
+    return arguments
 
 
 def main():
@@ -46,22 +57,20 @@ def main():
     processes.end_on_signals()
     options.install(arguments)
     systems = options.systems(arguments)
-    guests = {guest: scene for scene in cases.SCENES if set(scene.cases) & set(arguments.cases)
-              for guest in scene.beside}
+    scenes = [scene for scene in cases.SCENES if set(scene.cases) & set(arguments.cases)]
+    guests = [guest for scene in scenes if isinstance(scene, cases.WarmScene) for guest in scene.beside]
     for guest in guests:
         guest.install(arguments)
     samples = Samples(arguments.json, vars(arguments))
-    for number in range(1, arguments.samples + 1):
-        for system in [*systems, *guests]:
-            for scene in [guests[system]] if system in guests else cases.SCENES:
-                chosen = [case for case in scene.cases if case in arguments.cases]
-                if not chosen:
-                    continue
-                options.say(f"round {number}: {system.title}: {', '.join(chosen)}")
-                for values in scene.play(system, arguments, chosen):
-                    options.say(f"  {values}")
-                    samples.add(system.name, values)
+    warm_ups = []
+    for scene in scenes:
+        if isinstance(scene, cases.WarmScene):
+            warm_ups += rounds.on_warm_clusters(scene, [*systems, *scene.beside], arguments, samples)
+        else:
+            rounds.on_fresh_clusters(scene, systems, arguments, samples)
     print(table(cases.ROWS, samples, [(system.name, system.title) for system in [*systems, *guests]]))
+    for summary in warm_ups:
+        print(f"\n{summary}")
 
 
 if __name__ == "__main__":

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,7 +22,7 @@ type queue interface {
 }
 
 func openQueue(ctx context.Context, s *settings) (queue, error) {
-	if strings.HasPrefix(s.brokers, "amqp://") {
+	if s.isRabbit() {
 		return openRabbit(s)
 	}
 	return openShares(ctx, s)

@@ -115,6 +115,8 @@ func parse() (string, *settings) {
 
 func (s *settings) seeds() []string { return strings.Split(s.brokers, ",") }
 
+func (s *settings) isRabbit() bool { return strings.HasPrefix(s.brokers, "amqp://") }
+
 func fail(err error) {
 	fmt.Fprintln(os.Stderr, "load:", err)
 	os.Exit(1)

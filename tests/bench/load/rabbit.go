@@ -50,6 +50,22 @@ func openRabbit(s *settings) (queue, error) {
 	return q, nil
 }
 
+// deleteRabbitQueues deletes the queues that stand for the partitions of -topic.
+func deleteRabbitQueues(s *settings) error {
+	q := &rabbit{settings: s}
+	for number := range s.partitions {
+		connection, channel, err := q.connect(number)
+		if err != nil {
+			return err
+		}
+		_, err = channel.QueueDelete(q.name(number), false, false, false)
+		if err := errors.Join(err, connection.Close()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (q *rabbit) name(number int) string { return fmt.Sprintf("%s-%d", q.settings.topic, number) }
 
 // connect goes to the server that leads the queue: the one that was asked to make it.

@@ -126,6 +126,9 @@ func createTopic(ctx context.Context, client *kadm.Client, s *settings) error {
 }
 
 func remove(ctx context.Context, s *settings) (told, error) {
+	if s.isRabbit() {
+		return told{"topic": s.topic}, deleteRabbitQueues(s)
+	}
 	client, err := admin(s)
 	if err != nil {
 		return nil, err

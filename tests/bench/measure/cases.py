@@ -1,12 +1,11 @@
-"""The cases of compare.py. A scene is what is measured on one fresh cluster; it yields the values of its rows."""
+"""The cases of compare.py. A scene is what is measured on one cluster; it yields the values of its rows."""
 import concurrent.futures
 import dataclasses
-import shutil
 import sys
 import time
 import typing
 
-from . import disk, load, neighbours
+from . import disk, load, neighbours, space
 from .rabbitmq import QuorumQueues
 from .report import Row
 
@@ -19,11 +18,31 @@ MB, GB = 1e-6, 1e-9
 
 
 @dataclasses.dataclass(frozen=True)
-class Scene:
+class FreshScene:
+    """Measures brokers that have just started, or none: `play` gets a system and starts its cluster."""
+
     cases: tuple
     play: typing.Callable
+
+
+@dataclasses.dataclass(frozen=True)
+class WarmScene:
+    """Measures brokers under load: `sample` gets a running cluster."""
+
+    cases: tuple
+    sample: typing.Callable
+    # The figures that must stop changing before the warm-up ends.
+    stable: tuple
+    # Arguments of the cluster.
+    cluster: dict = dataclasses.field(default_factory=dict)
     # Systems that are measured in this scene only.
     beside: tuple = ()
+    supports: typing.Callable = lambda _system: True
+
+    @staticmethod
+    def loads(chosen):
+        """The cases of the warm-up: an idle case contributes the load that precedes it."""
+        return list(dict.fromkeys("many_new" if case == "idle_written" else case for case in chosen))
 
 
 def loaded(cluster, case, mode, **flags):
@@ -36,6 +55,8 @@ def loaded(cluster, case, mode, **flags):
 
 def transfer(cluster, case, mode, records, size, **flags):
     """Produces or consumes as fast as it goes."""
+    if mode == "produce":
+        need_disk(cluster, case, records * size)
     before = disk.counters(cluster.folder)
     told, values = loaded(cluster, case, mode, records=records, size=size, **flags)
     for name, count in disk.counters(cluster.folder).items():
@@ -53,11 +74,15 @@ def create(cluster, topic, partitions):
     return load.run("create", cluster.bootstrap, topic=topic, partitions=partitions, rf=cluster.nodes)
 
 
-def warm_up(cluster, options):
-    """A JVM compiles what runs often: it has to, before it is judged."""
-    create(cluster, "warm-up", PARTITIONS)
-    load.run("produce", cluster.bootstrap, topic="warm-up", records=records(options, 200_000))
-    load.run("offer", cluster.bootstrap, topic="warm-up", rate=2000, seconds=options.warm_up + 0.1, size=200, read=True)
+def new_topic(cluster, purpose, partitions):
+    """Creates a topic that is deleted after the sample, and returns its name."""
+    topic = cluster.topics.name(purpose)
+    create(cluster, topic, partitions)
+    return topic
+
+
+def need_disk(cluster, case, written):
+    space.require(cluster.folder.parent, case, written * cluster.nodes)
 
 
 def records(options, count):
@@ -78,27 +103,28 @@ def idle_many(cluster, options):
 
 
 def produce1k(cluster, options):
-    create(cluster, "produce1k", PARTITIONS)
-    return transfer(cluster, "produce1k", "produce", records(options, 1_000_000), 1024, topic="produce1k")
+    topic = new_topic(cluster, "produce1k", PARTITIONS)
+    return transfer(cluster, "produce1k", "produce", records(options, 1_000_000), 1024, topic=topic)
 
 
 def consume(cluster, options):
     """What `produce1k` wrote, or the same again when that is not measured."""
     if "produce1k" not in options.cases:
         produce1k(cluster, options)
+    topic = cluster.topics.name("produce1k")
     # Some machines take pages out of the cache that were not used for seconds.
-    load.run("consume", cluster.bootstrap, topic="produce1k", records=records(options, 1_000_000))
-    return transfer(cluster, "consume", "consume", records(options, 1_000_000), 1024, topic="produce1k")
+    load.run("consume", cluster.bootstrap, topic=topic, records=records(options, 1_000_000))
+    return transfer(cluster, "consume", "consume", records(options, 1_000_000), 1024, topic=topic)
 
 
 def produce100(cluster, options):
-    create(cluster, "produce100", PARTITIONS)
-    return transfer(cluster, "produce100", "produce", records(options, 4_000_000), 100, topic="produce100")
+    topic = new_topic(cluster, "produce100", PARTITIONS)
+    return transfer(cluster, "produce100", "produce", records(options, 4_000_000), 100, topic=topic)
 
 
 def latency(cluster, options):
-    create(cluster, "latency", 1)
-    told, _ = loaded(cluster, "latency", "offer", topic="latency", rate=1000, seconds=max(1, 10 * options.scale), size=200,
+    topic = new_topic(cluster, "latency", 1)
+    told, _ = loaded(cluster, "latency", "offer", topic=topic, rate=1000, seconds=max(1, 10 * options.scale), size=200,
                      linger="0s", read=True)
     if told["errors"] or told["refused"]:
         sys.exit(f"latency: not all records were acknowledged: {told}")
@@ -108,22 +134,22 @@ def latency(cluster, options):
 
 def beside(cluster, options):
     """Single records, while others write 20 MB/s to partitions of their own."""
-    create(cluster, "beside", 1)
-    create(cluster, "others", PARTITIONS)
+    topic, bulk = new_topic(cluster, "beside", 1), new_topic(cluster, "others", PARTITIONS)
     seconds = max(1, 12 * options.scale)
     with concurrent.futures.ThreadPoolExecutor(1) as pool:
-        others = pool.submit(load.run, "offer", cluster.bootstrap, topic="others", rate=20_000, seconds=seconds + 2,
+        others = pool.submit(load.run, "offer", cluster.bootstrap, topic=bulk, rate=20_000, seconds=seconds + 2,
                              size=1024, linger="5ms")
         time.sleep(1)
-        told = load.run("offer", cluster.bootstrap, topic="beside", rate=1000, seconds=seconds, size=200, linger="0s")
+        told = load.run("offer", cluster.bootstrap, topic=topic, rate=1000, seconds=seconds, size=200, linger="0s")
         others.result()
     return {f"beside.{name}": told["ack_ms"][name] for name in ("p50", "p99", "p999")}
 
 
 def many_new(cluster, options):
     before = cluster.cpu_seconds()
-    created = create(cluster, "many", MANY)
-    values = transfer(cluster, "many_new", "produce", records(options, 500_000), 200, topic="many", linger="20ms")
+    topic = cluster.topics.name("many")
+    created = create(cluster, topic, MANY)
+    values = transfer(cluster, "many_new", "produce", records(options, 500_000), 200, topic=topic, linger="20ms")
     return values | {"many_new.create": created["seconds"], "many_new.cpu": cluster.cpu_seconds() - before}
 
 
@@ -131,7 +157,8 @@ def many_written(cluster, options):
     """So much that the disk cannot leave its work for afterwards."""
     if "many_new" not in options.cases:
         many_new(cluster, options)
-    return transfer(cluster, "many_written", "produce", records(options, 1_500_000), 1024, topic="many", linger="20ms")
+    topic = cluster.topics.name("many")
+    return transfer(cluster, "many_written", "produce", records(options, 1_500_000), 1024, topic=topic, linger="20ms")
 
 
 def idle_written(cluster, options):
@@ -140,18 +167,17 @@ def idle_written(cluster, options):
     return idle(cluster, options, "idle_written")
 
 
-LOADED = {"produce1k": produce1k, "produce100": produce100, "latency": latency, "beside": beside,
-          "consume": consume, "many_new": many_new, "many_written": many_written,
-          "idle_written": idle_written}
+LOADED = {"produce1k": produce1k, "consume": consume, "produce100": produce100, "latency": latency, "beside": beside,
+          "many_new": many_new, "many_written": many_written, "idle_written": idle_written}
+# These cases use the topic of the case before them.
+CONTINUING = {"consume": {"produce1k"}, "many_written": {"many_new"}, "idle_written": {"many_new", "many_written"}}
 
 
-def play_loaded(system, options, chosen):
-    with system(options) as cluster:
-        cluster.exec()
-        cluster.wait()
-        warm_up(cluster, options)
-        for case in chosen:
-            yield LOADED[case](cluster, options)
+def sample_loaded(cluster, options, chosen):
+    for before, case in zip([None, *chosen], chosen):
+        if before not in CONTINUING.get(case, ()):
+            cluster.topics.delete_all()
+        yield LOADED[case](cluster, options)
 
 
 def play_idle(system, options, chosen):
@@ -164,21 +190,21 @@ def play_idle(system, options, chosen):
             yield idle_many(cluster, options)
 
 
-def play_single(system, options, chosen):
+def play_start(system, options, _chosen):
     with system(options, nodes=1) as cluster:
         flags = {"topic": "first", "partitions": 1, "rf": 1, "size": 200, "create": True}
         with load.Background("first", cluster.bootstrap, **flags) as first:
             cluster.exec()
             acknowledged = first.result()["first"] - cluster.started
-        if "start" in chosen:
-            yield {"start.first": acknowledged}
-        if "produce_single" in chosen:
-            warm_up(cluster, options)
-            count = records(options, 1_000_000)
-            for case, partitions in (("produce_single", PARTITIONS), ("produce_one", 1)):
-                create(cluster, case, partitions)
-                yield transfer(cluster, case, "produce", count, 1024, topic=case)
-                yield transfer(cluster, f"{case}_large", "produce", count, 1024, topic=case, batch=1_000_000)
+        yield {"start.first": acknowledged}
+
+
+def sample_single(cluster, options, _chosen):
+    count = records(options, 1_000_000)
+    for case, partitions in (("produce_single", PARTITIONS), ("produce_one", 1)):
+        topic = new_topic(cluster, case, partitions)
+        yield transfer(cluster, case, "produce", count, 1024, topic=topic)
+        yield transfer(cluster, f"{case}_large", "produce", count, 1024, topic=topic, batch=1_000_000)
 
 
 def play_disk(system, options, _chosen):
@@ -187,6 +213,7 @@ def play_disk(system, options, _chosen):
         late = disk.small_writes_ms(cluster.folder, cluster.nodes, max(1, 10 * options.scale))
         yield {f"disk.{name}": ms for name, ms in late.items()}
         total = records(options, 1_000_000) * 1024
+        need_disk(cluster, "disk", total)
         yield {f"disk.{files}": disk.synced_bytes_per_second(cluster.folder, files, total) for files in (1, 8)}
         # About what gathers for one sync of a segment under these loads.
         for case, files, batch in (("disk_six", 3 * PARTITIONS, 250_000), ("disk_many", 3 * MANY, 100_000)):
@@ -194,54 +221,33 @@ def play_disk(system, options, _chosen):
             yield {f"{case}.{name}": value for name, value in alone.items()}
 
 
-def play_tls(system, options, _chosen):
+def sample_tls(cluster, options, _chosen):
     """The same records in plain text and over TLS, to the same brokers."""
-    with system(options, tls="SSL") as cluster:
-        cluster.exec()
-        cluster.wait()
-        warm_up(cluster, options)
-        for case, flags in (("plain", {}), ("tls", cluster.encrypted())):
-            create(cluster, case, PARTITIONS)
-            for mode in ("produce", "consume"):
-                yield transfer(cluster, f"{case}_{mode}", mode, records(options, 1_000_000), 1024, topic=case, **flags)
+    for case, flags in (("plain", {}), ("tls", cluster.encrypted())):
+        topic = new_topic(cluster, case, PARTITIONS)
+        for mode in ("produce", "consume"):
+            yield transfer(cluster, f"{case}_{mode}", mode, records(options, 1_000_000), 1024, topic=topic, **flags)
+        cluster.topics.delete_all()
 
 
-def play_logins(system, options, _chosen):
-    with system(options, tls="SASL_SSL") as cluster:
-        cluster.exec()
-        cluster.wait()
-        warm_up(cluster, options)
-        create(cluster, "others", 1)
-        yield neighbours.beside_logins(cluster)
+def sample_logins(cluster, _options, _chosen):
+    new_topic(cluster, "others", 1)
+    yield neighbours.beside_logins(cluster)
 
 
-def play_search(system, options, _chosen):
-    if not system.has_console:
-        return
-    with system(options) as cluster:
-        need_disk(cluster, options, "search", neighbours.SEARCHED * 1024)
-        cluster.exec()
-        cluster.wait()
-        warm_up(cluster, options)
-        create(cluster, "searched", PARTITIONS)
-        load.run("produce", cluster.bootstrap, topic="searched", records=neighbours.SEARCHED, size=1024)
-        create(cluster, "others", PARTITIONS)
-        yield neighbours.beside_search(cluster)
-
-
-def need_disk(cluster, options, case, written):
-    free = shutil.disk_usage(cluster.folder).free
-    needed = written * cluster.nodes * 1.15
-    if free < needed:
-        sys.exit(f"{case}: {needed * GB:.0f} GB are needed in {options.work}, {free * GB:.0f} GB are free; "
-                 "choose another folder with --work, or less with --recovery-gb or --waiting")
+def sample_search(cluster, _options, _chosen):
+    need_disk(cluster, "search", neighbours.SEARCHED * 1024)
+    topic = new_topic(cluster, "searched", PARTITIONS)
+    load.run("produce", cluster.bootstrap, topic=topic, records=neighbours.SEARCHED, size=1024)
+    new_topic(cluster, "others", PARTITIONS)
+    yield neighbours.beside_search(cluster)
 
 
 def play_recovery(system, options, chosen):
     size = 1024
     written = int(options.recovery_gb / GB) // size
     with system(options) as cluster:
-        need_disk(cluster, options, "recovery", options.recovery_gb / GB)
+        need_disk(cluster, "recovery", options.recovery_gb / GB)
         cluster.exec()
         cluster.wait()
         create(cluster, "recovery", RECOVERY_PARTITIONS)
@@ -254,7 +260,7 @@ def play_recovery(system, options, chosen):
         yield {"recovery.first": told["first"] - cluster.started, "recovery.all": told["all"] - cluster.started}
 
 
-def play_queue(system, options, _chosen):
+def sample_queue(cluster, options, _chosen):
     """Jobs of 1 KiB that workers take and acknowledge."""
     def run(mode, topic, **flags):
         told = load.run(mode, cluster.bootstrap, topic=topic, partitions=PARTITIONS, rf=cluster.nodes, size=1024,
@@ -268,38 +274,44 @@ def play_queue(system, options, _chosen):
                 f"queue.{case}_cpu": (cluster.cpu_seconds() - before) / jobs * 1e6,
                 f"queue.{case}_load_cpu": told["client_cpu_seconds"] / jobs * 1e6}
 
+    def new_queue(purpose, jobs):
+        cluster.topics.delete_all()
+        need_disk(cluster, "queue", jobs * 1024)
+        topic = cluster.topics.name(purpose)
+        cluster.make_queue(topic, PARTITIONS)
+        return topic
+
     waiting, some = options.waiting, records(options, 500_000)
-    with system(options) as cluster:
-        need_disk(cluster, options, "queue", waiting * 1024)
-        cluster.exec()
-        cluster.wait()
-        for topic in ("warm-up", "pass", "jobs", "waiting"):
-            cluster.make_queue(topic, PARTITIONS)
-        run("pass", "warm-up", records=records(options, 200_000))
-        run("jobs", "warm-up", rate=1000, seconds=options.warm_up + 0.1)
-        before = cluster.cpu_seconds()
-        yield spent("pass", some, run("pass", "pass", records=some), before)
-        told = run("jobs", "jobs", rate=1000, seconds=max(1, 10 * options.scale), linger="0s")
-        yield {f"queue.{name}": told["read_ms"][name] for name in ("p50", "p99", "p999")}
-        memory = cluster.resident_mib()
-        run("put", "waiting", records=waiting)
-        # Its workers have begun, and are gone.
-        run("take", "waiting", records=waiting // 100)
-        yield {"queue.memory": memory, "queue.memory_waiting": cluster.resident_mib()}
-        before, some = cluster.cpu_seconds(), min(some, waiting // 2)
-        yield spent("take", some, run("take", "waiting", records=some), before)
+    topic = new_queue("pass", some)
+    before = cluster.cpu_seconds()
+    yield spent("pass", some, run("pass", topic, records=some), before)
+    seconds = max(1, 10 * options.scale)
+    told = run("jobs", new_queue("jobs", 1000 * seconds), rate=1000, seconds=seconds, linger="0s")
+    yield {f"queue.{name}": told["read_ms"][name] for name in ("p50", "p99", "p999")}
+    topic = new_queue("waiting", waiting)
+    memory = cluster.resident_mib()
+    run("put", topic, records=waiting)
+    # Its workers have begun, and are gone.
+    run("take", topic, records=waiting // 100)
+    yield {"queue.memory": memory, "queue.memory_waiting": cluster.resident_mib()}
+    before, some = cluster.cpu_seconds(), min(some, waiting // 2)
+    yield spent("take", some, run("take", topic, records=some), before)
 
 
 SCENES = [
-    Scene(("idle_empty", "idle_many"), play_idle),
-    Scene(tuple(LOADED), play_loaded),
-    Scene(("start", "produce_single"), play_single),
-    Scene(("disk",), play_disk),
-    Scene(("tls",), play_tls),
-    Scene(("logins",), play_logins),
-    Scene(("search",), play_search),
-    Scene(("queue",), play_queue, beside=(QuorumQueues,)),
-    Scene(("recovery",), play_recovery),
+    WarmScene(tuple(LOADED), sample_loaded, stable=("produce1k.bytes", "consume.bytes", "produce100.records",
+                                                    "latency.p50", "beside.p50", "many_new.records",
+                                                    "many_written.records")),
+    FreshScene(("idle_empty", "idle_many"), play_idle),
+    FreshScene(("start",), play_start),
+    WarmScene(("produce_single",), sample_single, stable=("produce_single.bytes", "produce_one.bytes"),
+              cluster={"nodes": 1}),
+    FreshScene(("disk",), play_disk),
+    WarmScene(("tls",), sample_tls, stable=("tls_produce.bytes", "tls_consume.bytes"), cluster={"tls": "SSL"}),
+    WarmScene(("logins",), sample_logins, stable=("logins.seconds",), cluster={"tls": "SASL_SSL"}),
+    WarmScene(("search",), sample_search, stable=(), supports=lambda system: system.has_console),
+    WarmScene(("queue",), sample_queue, stable=("queue.pass", "queue.take", "queue.p50"), beside=(QuorumQueues,)),
+    FreshScene(("recovery",), play_recovery),
 ]
 
 

@@ -7,6 +7,7 @@ import time
 
 from . import load, processes
 from .maven import maven
+from .topics import Topics
 
 # From a broker's client port to its others.
 PEER_PORT, HTTP_PORT, TLS_PORT = 100, 200, 300
@@ -20,6 +21,7 @@ class Cluster:
     """Brokers 1 to `nodes` with empty folders. Leaving the `with` ends them and removes their data."""
 
     has_console = False
+    is_jvm = False
 
     def __init__(self, options, nodes=3, tls=None):
         """With `tls`, "SSL" or "SASL_SSL", clients may also come in encrypted, by `encrypted()`."""
@@ -28,6 +30,7 @@ class Cluster:
         self.bootstrap = ",".join(f"127.0.0.1:{self.port(broker)}" for broker in self.brokers())
         self.processes = []
         self.started = None
+        self.topics = Topics(self)
 
     def brokers(self):
         return range(1, self.nodes + 1)
@@ -139,6 +142,7 @@ class Tidelog(Cluster):
 class Kafka(Cluster):
     name = "kafka"
     title = "Kafka"
+    is_jvm = True
     properties = {}
 
     def prepare(self):
@@ -171,7 +175,16 @@ class Kafka(Cluster):
             "offsets.topic.replication.factor": self.nodes,
             "transaction.state.log.replication.factor": self.nodes,
             "transaction.state.log.min.isr": majority,
+            "share.coordinator.state.topic.replication.factor": self.nodes,
+            "share.coordinator.state.topic.min.isr": majority,
             "group.initial.rebalance.delay.ms": 0,
+            # With Kafka's fixed socket buffers, small batches stall on loopback: the kernel sizes them instead.
+            "socket.send.buffer.bytes": -1,
+            "socket.receive.buffer.bytes": -1,
+            "replica.socket.receive.buffer.bytes": -1,
+            # By default the files of a deleted topic stay for a minute, which is several samples.
+            "log.segment.delete.delay.ms": 500,
+            "log.initial.task.delay.ms": 500,
             **self.options.broker_settings,
             **self.properties,
         }

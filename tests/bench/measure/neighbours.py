@@ -35,7 +35,7 @@ def felt(cluster, kinds: Kinds) -> dict[str, float]:
                 told = load.run(
                     "offer",
                     cluster.bootstrap,
-                    topic="others",
+                    topic=cluster.topics.name("others"),
                     rate=1000,
                     seconds=ROUND_SECONDS,
                     size=200,
@@ -112,7 +112,8 @@ def beside_logins(cluster) -> dict[str, float]:
 def beside_search(cluster) -> dict[str, float]:
     """The console searches a topic for what is not in it, again and again."""
     first = cluster.port(1) + HTTP_PORT
-    page = f"http://127.0.0.1:{first}/ui/topics/searched/search?find=nothing-like-this"
+    topic = cluster.topics.name("searched")
+    page = f"http://127.0.0.1:{first}/ui/topics/{topic}/search?find=nothing-like-this"
 
     @contextlib.contextmanager
     def search():

@@ -15,7 +15,7 @@ def parser(doc, systems="tidelog,kafka"):
                         help="the program; default target/release/tidelog")
     common.add_argument("--tidelog-set", action="append", default=[], metavar="NAME=VALUE",
                         help="a setting for all of Tidelog's brokers; may be given several times")
-    common.add_argument("--kafka-version", default="4.3.0", metavar="VERSION", help="default 4.3.0")
+    common.add_argument("--kafka-version", default="4.4.0", metavar="VERSION", help="default 4.4.0")
     common.add_argument("--kafka-heap", default="1g", metavar="SIZE", help="of each of Kafka's brokers; default 1g")
     common.add_argument("--base-port", type=number(int, 1024, 64000), default=25092, metavar="PORT",
                         help="of the first broker; the next, and those 100 and 200 above, are taken too; default 25092")

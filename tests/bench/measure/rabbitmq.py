@@ -7,6 +7,7 @@ import pathlib
 
 from . import peer
 from .maven import maven
+from .topics import Topics
 
 PERF_TEST = (("com.rabbitmq", "perf-test", "2.22.1"),)
 NODES = 3
@@ -17,6 +18,7 @@ VARIANTS = {
                         "--stream-queue"),
 }
 CONFIG = """listeners.tcp.local = 127.0.0.1:{port}
+distribution.listener.interface = 127.0.0.1
 cluster_formation.peer_discovery_backend = classic_config
 {nodes}
 loopback_users = none
@@ -54,11 +56,13 @@ class QuorumQueues(peer.Servers):
     name = "rabbitmq"
     title = "RabbitMQ, quorum queues"
     nodes = NODES
+    is_jvm = False
 
     def __init__(self, options):
         super().__init__(options.work / self.name)
         self.ports = [options.base_port + number for number in range(NODES)]
         self.bootstrap = ",".join(f"amqp://guest:guest@127.0.0.1:{port}" for port in self.ports)
+        self.topics = Topics(self)
 
     @staticmethod
     def install(_options):

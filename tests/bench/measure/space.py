@@ -1,0 +1,45 @@
+"""Bounds the data that a benchmark keeps at one time."""
+
+import contextlib
+import os
+import shutil
+import sys
+from pathlib import Path
+
+DISK_LIMIT_BYTES = 20 * 10**9
+TMPFS_LIMIT_BYTES = 8 * 10**9
+# Batch headers, indexes and journals, as a factor of the records' size.
+OVERHEAD = 1.15
+BLOCK_BYTES = 512
+
+
+def is_tmpfs(directory: Path) -> bool:
+    """Whether `directory`, which need not exist yet, is in memory."""
+    lines = Path("/proc/mounts").read_text().splitlines()
+    types = {Path(fields[1]): fields[2] for fields in map(str.split, lines)}
+    path = directory.resolve()
+    mount = next(parent for parent in (path, *path.parents) if parent in types)
+    return types[mount] == "tmpfs"
+
+
+def used_bytes(directory: Path) -> int:
+    """The space allocated below `directory`, where brokers may be deleting files."""
+    blocks = 0
+    for parent, _, names in os.walk(directory):
+        for name in names:
+            with contextlib.suppress(FileNotFoundError):
+                blocks += Path(parent, name).stat().st_blocks
+    return blocks * BLOCK_BYTES
+
+
+def require(directory: Path, case: str, record_bytes: float) -> None:
+    """Exits unless `record_bytes` more, all replicas included, fit into `directory`."""
+    limit = TMPFS_LIMIT_BYTES if is_tmpfs(directory) else DISK_LIMIT_BYTES
+    available = min(limit - used_bytes(directory), shutil.disk_usage(directory).free)
+    needed = record_bytes * OVERHEAD
+    if needed > available:
+        sys.exit(
+            f"{case} needs {needed / 1e9:.1f} GB in {directory}, but only {available / 1e9:.1f} GB "
+            f"are available (the limit is {limit / 1e9:.0f} GB); choose another directory with "
+            "--work, or less data with --scale, --recovery-gb or --waiting"
+        )
