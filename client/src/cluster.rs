@@ -381,13 +381,13 @@ mod tests {
     use super::*;
     use crate::mock;
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_listener_that_wants_a_login_is_suspected() {
         let error = Cluster::connect(mock::client(|_| None)).await.unwrap_err();
         assert!(error.to_string().contains("wants a login"), "{error}");
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn addresses_without_a_port_are_refused_before_any_connection() {
         for bad in ["", "localhost", "localhost:", "localhost:0", "a:1,b:70000"] {
             let error = Cluster::connect(ClientConfig::new(bad)).await.unwrap_err();
@@ -395,7 +395,7 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_cluster_that_nobody_serves_is_reported_at_once() {
         // Bound and closed again: nobody listens there.
         let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

@@ -518,7 +518,7 @@ mod tests {
     use kafka_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 
     /// A broker reads nothing during the pause that it has asked for.
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_pause_that_the_broker_asks_for_is_kept_and_is_no_timeout() {
         const PAUSE: Duration = Duration::from_millis(300);
         let config = mock::client(|asked| {
@@ -533,10 +533,10 @@ mod tests {
         connection.send(4, &request, limit).await.unwrap();
         assert!(began.elapsed() < PAUSE);
         connection.send(4, &request, limit).await.unwrap();
-        assert!(began.elapsed() >= PAUSE);
+        assert!((PAUSE..PAUSE + limit).contains(&began.elapsed()));
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_broker_that_does_not_answer_is_told_of_before_it_is_given_up() {
         let heard = Heard::after(Duration::from_millis(10));
         let config = mock::client(|_| Some(mock::never())).with_wait_hook(heard.clone());
@@ -550,7 +550,7 @@ mod tests {
         assert!(causes.iter().any(|told| told == expected), "{causes:?}");
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_listener_of_another_protocol_is_called_by_its_name() {
         for (start, name) in [
             (&b"HTTP/1.1 400 Bad Request\r\n"[..], "an HTTP server"),

@@ -61,7 +61,7 @@ fn chance_takes_no_more_than_the_jitter() {
     assert!(pauses.iter().min() < pauses.iter().max());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_call_is_tried_until_it_succeeds_or_cannot() {
     let tries = Cell::new(0);
     let attempt = |error: Error, good_at: i32| {
@@ -80,7 +80,7 @@ async fn a_call_is_tried_until_it_succeeds_or_cannot() {
     assert_eq!(tries.replace(0), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn no_call_outlives_its_time() {
     let policy = RetryPolicy::immediate().with_time(30 * MS);
     let started = Instant::now();
@@ -91,10 +91,10 @@ async fn no_call_outlives_its_time() {
     let failing = pausing.run("fail", async || Err::<(), _>(passing()));
     let error = failing.await.unwrap_err();
     assert!(matches!(error, Error::Timeout { .. }), "{error}");
-    assert!(started.elapsed() < Duration::from_secs(20));
+    assert!(started.elapsed() <= 2 * 31 * MS);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_lasting_error_is_returned_and_a_passing_one_ends_at_the_deadline() {
     let config = hasty();
     let mut retry = Retry::new("test", &config);
@@ -113,7 +113,7 @@ async fn a_lasting_error_is_returned_and_a_passing_one_ends_at_the_deadline() {
     assert!(started.elapsed() >= config.call_timeout - 8 * MS);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_unknown_topic_is_looked_for_only_a_while() {
     let config = hasty();
     let mut retry = Retry::new("test", &config);

@@ -160,7 +160,7 @@ mod tests {
     }
 
     /// A broker takes nothing else between the two requests of a proof.
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn other_requests_wait_while_the_name_is_proved_again() {
         let seen = Arc::new(Mutex::new(String::new()));
         let noted = seen.clone();
@@ -200,7 +200,7 @@ mod tests {
         assert_eq!(*seen.lock(), "ha-ha--ha-");
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn who_is_not_believed_again_gets_another_connection() {
         let proofs = Arc::new(Mutex::new(0));
         let config = mock::client(move |asked| {

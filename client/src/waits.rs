@@ -164,7 +164,7 @@ pub(crate) mod tests {
         }
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn only_what_takes_long_is_told_of() {
         let patience = Duration::from_millis(20);
         let heard = Heard::after(patience);

@@ -124,7 +124,7 @@ mod tests {
     use std::sync::Arc;
 
     /// As when the controller dies while it creates some.
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn only_topics_that_may_still_be_created_are_asked_for_again() {
         let asked_for = Arc::new(Mutex::new(Vec::<Vec<String>>::new()));
         let seen = asked_for.clone();

@@ -192,7 +192,7 @@ mod tests {
         AlterClientQuotasResponse, DescribeClientQuotasResponse, MetadataRequest,
     };
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_default_is_an_entity_without_a_name() {
         let client = mock::client(|asked| {
             let altered = asked.with(|request: AlterClientQuotasRequest| {

@@ -234,7 +234,7 @@ mod tests {
         FetchResponse::default().with_responses(vec![topic])
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn what_finds_no_room_is_asked_for_again_and_a_lost_partition_named() {
         let leaders = [Some(1), Some(1), None, Some(2)];
         let client = mock::client(move |asked| {

@@ -419,7 +419,7 @@ mod tests {
         Rule::allow("ann", Operation::Read, ResourceKind::Topic, names)
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn rules_travel_in_kafkas_numbers() {
         let client = mock::client(|asked| {
             let created = asked.with(|request: CreateAclsRequest| {

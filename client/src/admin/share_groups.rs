@@ -426,7 +426,7 @@ mod tests {
         (gone.map(|gone| gone[&place].clone()), altered)
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn only_brokers_that_know_queues_are_asked_to_offer_records_again() {
         let (gone, altered) = offer(Some(describe::Queue::default())).await;
         assert_eq!((gone.unwrap(), altered), (vec![3], vec![3, 9]));

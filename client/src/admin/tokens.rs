@@ -213,7 +213,7 @@ mod tests {
         CreateDelegationTokenResponse, ExpireDelegationTokenResponse, MetadataRequest,
     };
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_token_is_made_and_ended_and_keeps_its_secret() {
         let client = mock::client(|asked| {
             let made = asked.with(|request: CreateDelegationTokenRequest| {

@@ -181,7 +181,7 @@ mod tests {
         AlterUserScramCredentialsResponse, DescribeUserScramCredentialsResponse, MetadataRequest,
     };
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_cluster_gets_no_password_but_what_it_was_salted_to() {
         let client = mock::client(|asked| {
             let altered = asked.with(|request: AlterUserScramCredentialsRequest| {

@@ -109,7 +109,7 @@ async fn assign(consumer: &mut Consumer, partitions: &[i32]) {
     consumer.assign(places).await.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_partition_without_a_leader_holds_up_no_other() {
     let topic = Topic::new(&[None, Some(1)], &[0, 0]);
     let (mut consumer, topic) = consumer(topic, &[0, 1]).await;
@@ -122,7 +122,7 @@ async fn a_partition_without_a_leader_holds_up_no_other() {
     assert_eq!((fetched.partition, fetched.records.len()), (0, 1));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn when_no_partition_has_a_leader_the_caller_is_told_after_the_call_timeout() {
     let topic = Topic::new(&[None, Some(1)], &[0, 0]);
     let (mut consumer, _topic) = consumer(topic, &[0]).await;
@@ -136,7 +136,7 @@ async fn when_no_partition_has_a_leader_the_caller_is_told_after_the_call_timeou
 }
 
 /// How long partitions could not be read says nothing about those that are read instead of them.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_time_without_any_answer_counts_from_the_assignment() {
     let (mut consumer, _topic) = consumer(Topic::new(&[None, None], &[0, 0]), &[0]).await;
     let nothing = timeout(CALL_TIMEOUT / 2, consumer.next()).await;
@@ -148,7 +148,7 @@ async fn the_time_without_any_answer_counts_from_the_assignment() {
     assert!(began.elapsed() >= CALL_TIMEOUT);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_leader_that_hangs_does_not_hide_that_nothing_can_be_read() {
     let topic = Topic::new(&[Some(1), None], &[HANGS, 0]);
     let (mut consumer, _topic) = consumer(topic, &[0, 1]).await;
@@ -160,7 +160,7 @@ async fn a_leader_that_hangs_does_not_hide_that_nothing_can_be_read() {
 }
 
 /// What is before it must not be skipped with it.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn records_before_a_damaged_batch_are_handed_out_first() {
     let at = |offset: u8, value: &'static str| {
         let mut batch = mock::batch(value).to_vec();
@@ -201,7 +201,7 @@ async fn records_before_a_damaged_batch_are_handed_out_first() {
 }
 
 /// Its leader may answer so until an operator looks after the disk.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_partition_that_is_refused_for_long_is_told_of_and_the_others_go_on() {
     let storage = ErrorCode::KAFKA_STORAGE_ERROR;
     for broken_from_the_start in [true, false] {

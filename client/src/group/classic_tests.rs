@@ -92,7 +92,7 @@ async fn ids(code: ErrorCode) -> Vec<String> {
     group.lock().joined[..4].to_vec()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_member_keeps_its_id_unless_the_group_has_forgotten_it() {
     assert_eq!(
         ids(ErrorCode::ILLEGAL_GENERATION).await,
@@ -104,7 +104,7 @@ async fn a_member_keeps_its_id_unless_the_group_has_forgotten_it() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_committer_tells_the_generation_of_its_member() {
     let (mut consumer, _group) = member(ErrorCode(0)).await;
     let committer = consumer.committer().unwrap();

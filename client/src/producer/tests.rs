@@ -142,7 +142,7 @@ fn names(numbers: impl Iterator<Item = usize>) -> Vec<String> {
     numbers.map(|number| format!("{number:04}")).collect()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn batches_that_are_too_large_go_in_parts_and_in_order() {
     const TOO_LARGE: usize = 77;
     let config = ProducerConfig::default;
@@ -189,7 +189,7 @@ async fn batches_that_are_too_large_go_in_parts_and_in_order() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_transaction_fails_only_for_a_record_that_is_too_large_alone() {
     let config = ProducerConfig::default().with_transactional_id("x");
     let (producer, log) = producer(config).await;
@@ -213,7 +213,7 @@ async fn a_transaction_fails_only_for_a_record_that_is_too_large_alone() {
     assert!(error.contains("more than max.message.bytes"), "{error}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn records_that_are_to_blame_are_told_from_others_of_their_batch() {
     let config = ProducerConfig::default().with_linger(Duration::from_secs(3600));
     let (producer, _log) = producer(config).await;
@@ -233,7 +233,7 @@ async fn records_that_are_to_blame_are_told_from_others_of_their_batch() {
 }
 
 /// What is told while records wait, and what the error says in the end.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_topic_that_lacks_replicas_is_named_while_records_wait_and_when_they_are_given_up() {
     let mut log = Log::default();
     let log = Mutex::new(move |asked: &Asked| {

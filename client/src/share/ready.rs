@@ -169,7 +169,7 @@ mod tests {
         Job::new(record, 1, book, (place, 0, ticket))
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn who_gets_a_job_asks_for_no_other() {
         let ready = Ready::default();
         ready.state.lock().asking = 3;

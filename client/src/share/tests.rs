@@ -225,7 +225,7 @@ async fn next(consumer: &ShareConsumer) -> Job {
     next.expect("a job in time").unwrap()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn each_word_on_a_job_arrives() {
     let (consumer, queue, errors) = consumer(Queue::new(4)).await;
     let job = next(&consumer).await;
@@ -260,7 +260,7 @@ async fn each_word_on_a_job_arrives() {
     assert!(matches!(after, Err(Error::Closed)), "{after:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_job_waits_here_until_it_should_be_tried_again() {
     let mut queue = Queue::new(1);
     queue.lock = Duration::from_millis(400);
@@ -273,7 +273,7 @@ async fn a_job_waits_here_until_it_should_be_tried_again() {
     assert!(queue.lock().renewals > 1, "the lock was kept meanwhile");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn when_the_leader_forgets_the_session_the_jobs_in_hand_are_lost_and_come_again() {
     let (consumer, queue, errors) = consumer(Queue::new(2)).await;
     let (first, second) = (next(&consumer).await, next(&consumer).await);
@@ -294,7 +294,7 @@ async fn when_the_leader_forgets_the_session_the_jobs_in_hand_are_lost_and_come_
     assert_eq!(queue.lock().count(State::Done), 2);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn brokers_without_renewals_say_so_and_do_the_rest() {
     let (consumer, queue, _) = consumer_named(mock::BEFORE_RENEWALS, Queue::new(1)).await;
     let job = next(&consumer).await;
@@ -313,7 +313,7 @@ async fn brokers_without_renewals_say_so_and_do_the_rest() {
     assert_eq!(queue.lock().count(State::Done), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_worker_handles_every_job_whatever_its_handlers_do() {
     const JOBS: usize = 60;
     const AT_ONCE: usize = 8;
@@ -355,7 +355,7 @@ async fn a_worker_handles_every_job_whatever_its_handlers_do() {
     assert!(errors.lock().is_empty(), "{errors:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_worker_that_stops_gives_back_what_is_not_done_in_time() {
     let mut queue = Queue::new(3);
     queue.lock = Duration::from_millis(400);
@@ -383,7 +383,7 @@ async fn a_worker_that_stops_gives_back_what_is_not_done_in_time() {
 }
 
 /// What no retry mends ends the worker, and a caller is told.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_group_that_is_closed_to_the_client_is_an_error() {
     for _ in 0..2 {
         let mut queue = Queue::new(1);
@@ -397,7 +397,7 @@ async fn a_group_that_is_closed_to_the_client_is_an_error() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn brokers_that_do_not_answer_are_told_of_after_the_call_timeout() {
     let silent = Arc::new(std::sync::atomic::AtomicBool::new(false));
     let is_silent = silent.clone();
