@@ -27,13 +27,20 @@ const REQUEST_BYTES_MAX: i32 = 2 << 20;
 const CONNECTIONS_MAX: usize = 60;
 
 async fn start() -> Result<Cluster> {
+    start_with_idle_limit(Duration::from_secs(3)).await
+}
+
+async fn start_with_idle_limit(idle_limit: Duration) -> Result<Cluster> {
     let setting = |name: &str, value: String| (name.to_owned(), value);
     Cluster::start_with(ClusterOptions {
         settings: vec![
             setting("socket.request.max.bytes", REQUEST_BYTES_MAX.to_string()),
             setting("queued.max.request.bytes", (8 << 20).to_string()),
             setting("max.connections.per.ip", CONNECTIONS_MAX.to_string()),
-            setting("connections.max.idle.ms", "3000".to_owned()),
+            setting(
+                "connections.max.idle.ms",
+                idle_limit.as_millis().to_string(),
+            ),
         ],
         ..ClusterOptions::default()
     })
@@ -435,23 +442,14 @@ async fn offsets_out_of_range_are_told() -> Result<()> {
 /// allow them and no more.
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_clients_are_bounded() -> Result<()> {
-    let cluster = start().await?;
+    // No connection is closed as idle during this test, however long it takes.
+    let cluster = start_with_idle_limit(Duration::from_secs(3600)).await?;
     let broker = cluster.broker(1).kafka;
     // The cluster's own client (its readiness is asked over HTTP) is not counted here.
     let mut other = Wire::connect(broker).await?;
-    let mut held = Vec::new();
-    for n in 1..CONNECTIONS_MAX {
-        let mut wire = Wire::connect(broker).await?;
-        if n % 2 == 0 {
-            // Announced: 1 MiB each, 30 MiB of a budget of 8.
-            wire.send_bytes(&(1_i32 << 20).to_be_bytes()).await?;
-        }
-        held.push(wire);
-    }
-    let question = MetadataRequest::default();
-    let known = other.call(&question, 9);
-    let known = tokio::time::timeout(Duration::from_secs(2), known).await;
-    known.context("what is only announced holds up others")??;
+    let _held = stalled_connections(broker, CONNECTIONS_MAX - 1).await?;
+    let known = other.call(&MetadataRequest::default(), 9).await;
+    known.context("what is only announced holds up others")?;
     // One more from this address is turned away.
     let mut refused = Wire::connect(broker).await?;
     let _ = refused.send_frame(&header(18, 0)).await;
@@ -459,14 +457,36 @@ async fn slow_clients_are_bounded() -> Result<()> {
     ensure!(!matches!(answer, Ok(Some(_))), "{answer:?}");
     let resident = resident_bytes(cluster.broker(1).pid().context("it runs")?)?;
     ensure!(resident < 150 << 20, "{resident} bytes are resident");
-    // The silent ones are let go after connections.max.idle.ms, and there is room again.
-    wait::until("room for another client", RECOVERY_LIMIT, async || {
-        tokio::time::sleep(Duration::from_millis(200)).await;
-        Ok(still_serves(broker).await.ok())
-    })
-    .await?;
-    drop(held);
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn idle_connections_are_closed_and_free_their_slots() -> Result<()> {
+    let cluster = start().await?;
+    let broker = cluster.broker(1).kafka;
+    let mut held = stalled_connections(broker, CONNECTIONS_MAX).await?;
+    for wire in &mut held {
+        let frame = wire.receive_frame().await?;
+        ensure!(frame.is_none(), "{frame:?}");
+    }
+    wait::until("room for another client", RECOVERY_LIMIT, async || {
+        still_serves(broker).await.map(Some)
+    })
+    .await
+}
+
+/// Connections that send nothing, or only the length of a request.
+async fn stalled_connections(broker: SocketAddr, count: usize) -> Result<Vec<Wire>> {
+    let mut connections = Vec::new();
+    for n in 1..=count {
+        let mut wire = Wire::connect(broker).await?;
+        if n % 2 == 0 {
+            // Announced: 1 MiB each, 30 MiB of a budget of 8.
+            wire.send_bytes(&(1_i32 << 20).to_be_bytes()).await?;
+        }
+        connections.push(wire);
+    }
+    Ok(connections)
 }
 
 fn resident_bytes(pid: u32) -> Result<u64> {

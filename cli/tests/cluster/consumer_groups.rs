@@ -2,9 +2,9 @@
 //! coordinators that are killed. The members are our own client's; `tests/interop` has others.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use futures_util::FutureExt;
@@ -49,8 +49,8 @@ struct Diary {
     seen: BTreeMap<i32, BTreeSet<i64>>,
     /// Acknowledged commits: the next offset of each partition.
     committed: BTreeMap<i32, i64>,
-    /// When which member read how many records.
-    reads: Vec<(Instant, &'static str, usize)>,
+    /// How many records each member has read.
+    reads: BTreeMap<&'static str, usize>,
     again: usize,
     wrong: Vec<String>,
 }
@@ -61,21 +61,7 @@ impl Diary {
     }
 
     fn by(&self, member: &str) -> usize {
-        let of = self.reads.iter().filter(|(_, m, _)| *m == member);
-        of.map(|(_, _, count)| count).sum()
-    }
-
-    /// Records a member read within a span, and the longest time in it without any.
-    fn during(&self, member: &str, (from, to): (Instant, Instant)) -> (usize, Duration) {
-        let (mut last, mut longest, mut total) = (from, Duration::ZERO, 0);
-        for (at, who, count) in &self.reads {
-            if *who == member && (from..to).contains(at) {
-                longest = longest.max(*at - last);
-                last = *at;
-                total += count;
-            }
-        }
-        (total, longest.max(to - last))
+        self.reads.get(member).copied().unwrap_or(0)
     }
 }
 
@@ -85,11 +71,12 @@ fn open<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Takes its time to give partitions up, and says when it did so first.
+/// Blocks revocations for as long as the test holds `gate`.
 #[derive(Clone, Default)]
 struct Slow {
-    takes: Duration,
-    first: Shared<Option<(Instant, Instant)>>,
+    gate: Arc<tokio::sync::Mutex<()>>,
+    /// The number of revocations that have begun.
+    revocations: Arc<AtomicUsize>,
 }
 
 impl RebalanceHook for Slow {
@@ -99,12 +86,10 @@ impl RebalanceHook for Slow {
         _: &'a Committer,
     ) -> BoxFuture<'a, ()> {
         async {
-            if partitions.is_empty() || self.takes.is_zero() {
-                return;
+            if !partitions.is_empty() {
+                self.revocations.fetch_add(1, Ordering::Relaxed);
+                drop(self.gate.lock().await);
             }
-            let began = Instant::now();
-            tokio::time::sleep(self.takes).await;
-            open(&self.first).get_or_insert((began, Instant::now()));
         }
         .boxed()
     }
@@ -271,7 +256,7 @@ async fn consume(
                 diary.again += usize::from(!new);
             }
             let count = fetched.records.len();
-            diary.reads.push((Instant::now(), member, count));
+            *diary.reads.entry(member).or_default() += count;
         }
         next.insert(partition, end);
         if consumer.commit().await.is_ok() {
@@ -287,10 +272,7 @@ async fn consume(
 async fn a_member_that_is_slow_to_revoke_stops_nobody_else() -> Result<()> {
     let cluster = start().await?;
     let group = Group::new(&cluster, "slow");
-    let slow = Slow {
-        takes: Duration::from_secs(6),
-        ..Slow::default()
-    };
+    let slow = Slow::default();
     let config = GroupConfig::new(group.name).assigned_by_broker();
     let _slow = group.add_as("slow", config, slow.clone());
     let writer = load::Load::start(&cluster.bootstrap(), TOPIC, PARTITIONS).await?;
@@ -298,38 +280,24 @@ async fn a_member_that_is_slow_to_revoke_stops_nobody_else() -> Result<()> {
     // The second joins once the first has given half up; from then on both hold three partitions.
     let _quick = group.add("quick");
     group.reads("quick").await?;
-    wait::until("the first revocation", RECOVERY_LIMIT, async || {
-        Ok(open(&slow.first).take())
-    })
-    .await?;
     group.reads("slow").await?;
     group.reads("quick").await?;
 
     // The third needs one partition of each. It reads what the quick one gave up at once.
-    let began = Instant::now();
+    let gate = slow.gate.lock().await;
+    let before = slow.revocations.load(Ordering::Relaxed);
     let _third = group.add("third");
-    group.reads("third").await?;
-    let third_after = began.elapsed();
-    ensure!(
-        open(&slow.first).is_none(),
-        "the third waited for the slow one"
-    );
-    let span = wait::until("the slow one to revoke", RECOVERY_LIMIT, async || {
-        Ok(*open(&slow.first))
+    wait::until("the slow one to be revoking", RECOVERY_LIMIT, async || {
+        Ok((slow.revocations.load(Ordering::Relaxed) > before).then_some(()))
     })
     .await?;
-    group.progress(PARTITIONS as usize).await?;
+    for _ in 0..10 {
+        group.reads("third").await?;
+        group.reads("quick").await?;
+    }
+    drop(gate);
+    group.reads("slow").await?;
     drop(writer.finish().await?);
-    let (quick, pause) = open(&group.diary).during("quick", span);
-    let (third, _) = open(&group.diary).during("third", span);
-    let (held, _) = open(&group.diary).during("slow", span);
-    println!(
-        "in the {:?} the slow member took to revoke: quick read {quick} records (longest pause \
-         {pause:?}), the third, which read {third_after:?} after it came, {third}, slow {held}",
-        span.1 - span.0
-    );
-    ensure!(quick > 0 && third > 0);
-    ensure!(pause < slow.takes / 2, "quick paused {pause:?}");
     group.reads_all(&cluster).await?;
     group.judge()
 }

@@ -119,12 +119,9 @@ async fn a_leader_without_followers_does_not_tell_where_the_log_ends() -> Result
         let asked = ListOffsetsTopic::default()
             .with_name(topic_name(topic))
             .with_partitions(vec![partition]);
-        // One after the other, their waits would add up to seconds.
-        let request = ListOffsetsRequest::default().with_topics(vec![asked; 20]);
-        let began = Instant::now();
+        // One after the other, their waits of 400 ms would exceed the time limit of the call.
+        let request = ListOffsetsRequest::default().with_topics(vec![asked; 200]);
         let mut response = wire.call(&request, 7).await?;
-        let took = began.elapsed();
-        ensure!(took < Duration::from_secs(4), "answered after {took:?}");
         anyhow::Ok(response.topics.remove(0).partitions.remove(0))
     };
     wait::until("an end", RECOVERY_LIMIT, async || {

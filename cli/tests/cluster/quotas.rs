@@ -261,9 +261,18 @@ async fn producers_and_connections_keep_to_their_rates() -> Result<()> {
     let (cluster, admin) = start(&[("quota.window.num", "2")]).await?;
     limit(&admin, &client_id("slow"), "producer_byte_rate", Some(1e6)).await?;
     let (slow, free) = tokio::join!(send(&cluster, "slow", 5000), send(&cluster, "free", 5000));
-    let (slow, free) = (slow?, free?);
-    let tolerated = Duration::from_millis(3600)..Duration::from_secs(8);
-    ensure!(tolerated.contains(&slow), "{slow:?}, others {free:?}");
-    ensure!(free < slow / 2, "{free:?} beside {slow:?}");
+    let (slow, _) = (slow?, free?);
+    ensure!(slow >= Duration::from_millis(3600), "{slow:?}");
+    // A busy machine lengthens the transfers, but not the throttle times that the broker imposes.
+    let (_, metrics) = http_get(cluster.broker(1).http, "/metrics").await?;
+    let throttled_seconds = |client_id: &str| {
+        let labels = format!("quota=\"producer_byte_rate\",client_id=\"{client_id}\"");
+        let series = format!("tidelog_quota_pause_seconds_total{{{labels}}} ");
+        let value = metrics.lines().find_map(|line| line.strip_prefix(&series));
+        value.map(str::parse::<f64>).transpose()
+    };
+    let throttled = throttled_seconds("slow")?.context("it was never throttled")?;
+    ensure!(throttled < 8.0, "throttled for {throttled} s");
+    ensure!(throttled_seconds("free")?.is_none(), "{metrics}");
     connections_wait(cluster.broker(1).kafka).await
 }

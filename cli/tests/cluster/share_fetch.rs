@@ -210,14 +210,18 @@ async fn requests_are_refused_as_kafka_refuses_them() -> Result<()> {
         ..member.request(Vec::new())
     };
     for at_once in [true, false] {
-        let (request, began) = (waits(&other), Instant::now());
+        let (mut request, began) = (waits(&other), Instant::now());
+        if at_once {
+            // The call would time out if the broker waited.
+            request.max_wait_ms = i32::MAX;
+        }
         let answer = other.send(&request).await?;
         let told = partition(&answer).map(|p| p.error_code);
         ensure!(
             told == Some(ResponseError::UnknownTopicId.code()),
             "{answer:?}"
         );
-        ensure!((began.elapsed() < Duration::from_millis(300)) == at_once);
+        ensure!(at_once || began.elapsed() >= Duration::from_millis(300));
     }
 
     Member::connect(at, TOPIC, "g", "third")

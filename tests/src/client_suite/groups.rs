@@ -148,7 +148,9 @@ pub async fn offsets_are_committed_up_to_what_was_dealt_with(bootstrap: &str) ->
     let committer = consumer.committer()?;
     let place_of = std::slice::from_ref(&place);
     let mut offset = 0;
-    for in_hand in 0..5 {
+    // A commit is skipped while the response to the last one is in flight, so it may take more than
+    // five records until the commits have caught up.
+    for in_hand in 0..20 {
         consumer.next_record().await?;
         let began = Instant::now();
         // While one commit is on its way no other begins, and none begins but when a record is
@@ -158,14 +160,17 @@ pub async fn offsets_are_committed_up_to_what_was_dealt_with(bootstrap: &str) ->
             offset = found.get(&place).map_or(0, |found| found.offset);
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
+        ensure!(
+            offset <= in_hand,
+            "committed {offset} with record {in_hand} in hand"
+        );
+        if in_hand >= 4 && offset >= in_hand - 1 {
+            return Ok(());
+        }
+        // The next commit becomes due.
         tokio::time::sleep(Duration::from_millis(40)).await;
     }
-    ensure!(
-        (3..=4).contains(&offset),
-        "committed {offset} with record 4 in hand"
-    );
-    drop(consumer);
-    Ok(())
+    anyhow::bail!("committed only {offset} of 20 records")
 }
 
 /// It keeps its partitions, and its offsets, without the others noticing.

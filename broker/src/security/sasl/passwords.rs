@@ -141,8 +141,7 @@ fn remembered(credential: &Credential, password: &[u8]) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::time::Duration;
-    use tokio::time::timeout;
+    use futures_util::FutureExt;
 
     #[tokio::test]
     async fn a_wrong_password_takes_no_work_when_it_is_tried_again() {
@@ -150,10 +149,8 @@ mod tests {
         let own = credential::of_password("new", ScramHash::Sha256);
         let own = User::from([(ScramHash::Sha256, own)]);
         let users = Arc::new(BTreeMap::from([("ann".to_owned(), own)]));
-        let tried = async |user, password: &[u8]| {
-            let checking = passwords.is_right(&users, user, password);
-            timeout(Duration::from_millis(500), checking).await.ok()
-        };
+        let tried =
+            |user, password: &[u8]| passwords.is_right(&users, user, password).now_or_never();
         for user in ["ann", "nobody"] {
             assert!(!passwords.is_right(&users, user, b"old").await);
         }
@@ -161,8 +158,8 @@ mod tests {
         let cores = available_parallelism().map_or(1, NonZeroUsize::get) as u32;
         let _busy = passwords.workers.acquire_many(cores).await;
         for user in ["ann", "nobody"] {
-            assert_eq!(tried(user, b"old").await, Some(false), "{user}");
-            assert_eq!(tried(user, b"other").await, None, "{user}");
+            assert_eq!(tried(user, b"old"), Some(false), "{user}");
+            assert_eq!(tried(user, b"other"), None, "{user}");
         }
     }
 }
