@@ -280,7 +280,10 @@ impl Drop for Cluster {
 
 /// A port nobody listens on. Below the range the kernel gives to outgoing connections, so that no
 /// client of a parallel test takes it before the broker does.
-fn free_port() -> Result<u16> {
+///
+/// # Errors
+/// When all ports of the range are in use.
+pub fn free_port() -> Result<u16> {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let first = 10_000 + (std::process::id() % 200) as u16 * 100;
     for _ in 0..2_000 {
@@ -316,24 +319,13 @@ pub fn binary() -> Result<&'static Path> {
 }
 
 /// The binary of an older build, whose brokers the present one's run beside during an upgrade: of
-/// one that knows this `metadata.version` at most. Built once, from what was built before from
-/// crates that are not ours.
+/// one that knows this `metadata.version` at most. `tests/previous` builds it on first use, so
+/// tests that call this are `#[ignore]`d and run by `.ci/run` or `.ci/full`.
 ///
 /// # Errors
 /// When it cannot be built.
 pub fn previous_binary(version: u32) -> Result<PathBuf> {
-    let found = find_previous_binary(version)?;
-    found.context("this checkout has no history to build it from")
-}
-
-/// As [`previous_binary`]; `None` in a checkout without the history to build it from.
-///
-/// # Errors
-/// When it cannot be built.
-pub fn find_previous_binary(version: u32) -> Result<Option<PathBuf>> {
-    /// Of `tests/previous`, when the commit is not there.
-    const NO_HISTORY: i32 = 3;
-    type Found = Result<Option<PathBuf>, String>;
+    type Found = Result<PathBuf, String>;
     /// By version. Who comes second waits for the build of that one only: load may be under way.
     static BINARIES: Mutex<BTreeMap<u32, Arc<OnceLock<Found>>>> = Mutex::new(BTreeMap::new());
     static BUILDING: Mutex<()> = Mutex::new(());
@@ -349,14 +341,11 @@ pub fn find_previous_binary(version: u32) -> Result<Option<PathBuf>> {
         forget_package(&mut build);
         let output = build.stderr(Stdio::inherit()).output();
         let output = output.map_err(|error| format!("{}: {error}", script.display()))?;
-        if output.status.code() == Some(NO_HISTORY) {
-            return Ok(None);
-        }
         if !output.status.success() {
             return Err(format!("{} ended with {}", script.display(), output.status));
         }
         let path = String::from_utf8(output.stdout).map_err(|error| error.to_string())?;
-        Ok(Some(PathBuf::from(path.trim())))
+        Ok(PathBuf::from(path.trim()))
     });
     match found {
         Ok(path) => Ok(path.clone()),

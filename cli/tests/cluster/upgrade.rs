@@ -16,7 +16,7 @@ use kafka_protocol::messages::{
 };
 use tidelog_client::{ClientConfig, Consumer, ConsumerConfig, GroupConfig, OffsetReset};
 use tidelog_tests::broker::BrokerId;
-use tidelog_tests::cluster::{binary, find_previous_binary, previous_binary};
+use tidelog_tests::cluster::{binary, previous_binary};
 use tidelog_tests::load::Load;
 use tidelog_tests::txn::{TxnProducer, read_committed};
 use tidelog_tests::wire::Wire;
@@ -30,6 +30,8 @@ use super::listeners::{Addresses, add_listener, is_told};
 use super::tool_requests::alter;
 use super::{RECOVERY_LIMIT, judge};
 
+mod latest;
+mod queue_load;
 mod queues;
 mod security;
 
@@ -227,11 +229,8 @@ async fn is_refused(cluster: &Cluster) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs an older release: `.ci/full upgrades` runs it"]
 async fn builds_run_together_until_all_know_the_next_level() -> Result<()> {
-    if find_previous_binary(OLDEST)?.is_none() {
-        println!("skipped: this checkout has no history to build an older binary from");
-        return Ok(());
-    }
     let mut cluster = Cluster::start_with(ClusterOptions {
         previous: Some(OLDEST),
         ..ClusterOptions::default()
@@ -326,6 +325,19 @@ async fn raise(cluster: &Cluster) -> Result<()> {
         .await?;
     }
     Ok(())
+}
+
+/// The release of an older `version` does not start on the data of broker `id` after [`raise`].
+async fn release_is_refused(cluster: &mut Cluster, id: BrokerId, version: u32) -> Result<()> {
+    cluster.broker_mut(id).stop().await?;
+    let before = printed_bytes(cluster.broker(id));
+    cluster.use_binary(&previous_binary(version)?);
+    cluster.start_one(id)?;
+    let log = ended(cluster.broker_mut(id), before).await?;
+    let reason = format!("is {NEWEST}, and this build knows 1 to {version}");
+    ensure!(log.contains(&reason), "{log}");
+    cluster.use_binary(binary()?);
+    cluster.restart(id).await
 }
 
 /// In a folder of its own cluster, and in a new one.

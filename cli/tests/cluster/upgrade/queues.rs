@@ -12,17 +12,16 @@ use tidelog_client::{Admin, ClientConfig};
 use tidelog_jepsen::history::{Settled, Taken};
 use tidelog_jepsen::run::share_session::{Appetite, Opening, Said, ShareSession};
 use tidelog_proto_kafka::{ShareAcknowledgeRequest, ShareFetchRequest};
-use tidelog_tests::broker::{Broker, BrokerId};
-use tidelog_tests::cluster::{binary, find_previous_binary, previous_binary};
+use tidelog_tests::broker::Broker;
+use tidelog_tests::cluster::{binary, previous_binary};
 use tidelog_tests::load::Load;
 use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, ClusterOptions, read, topics, wait};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::{UPGRADE, change, raise};
-use crate::damage::{ended, printed_bytes};
-use crate::features::{NEWEST, level, update};
+use super::{UPGRADE, change, raise, release_is_refused};
+use crate::features::{level, update};
 use crate::tool_requests::{SET, alter};
 use crate::{RECOVERY_LIMIT, judge};
 
@@ -146,24 +145,9 @@ async fn share_groups_work(cluster: &mut Cluster) -> Result<()> {
     Ok(())
 }
 
-async fn the_old_build_is_refused(cluster: &mut Cluster, id: BrokerId) -> Result<()> {
-    cluster.broker_mut(id).stop().await?;
-    let before = printed_bytes(cluster.broker(id));
-    cluster.use_binary(&previous_binary(BEFORE)?);
-    cluster.start_one(id)?;
-    let log = ended(cluster.broker_mut(id), before).await?;
-    let reason = format!("is {NEWEST}, and this build knows 1 to {BEFORE}");
-    ensure!(log.contains(&reason), "{log}");
-    cluster.use_binary(binary()?);
-    cluster.restart(id).await
-}
-
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs an older release: `.ci/full upgrades` runs it"]
 async fn share_groups_wait_until_no_older_build_can_come_back() -> Result<()> {
-    if find_previous_binary(BEFORE)?.is_none() {
-        println!("skipped: this checkout has no history to build an older binary from");
-        return Ok(());
-    }
     let mut cluster = Cluster::start_with(ClusterOptions {
         previous: Some(BEFORE),
         ..ClusterOptions::default()
@@ -201,7 +185,7 @@ async fn share_groups_wait_until_no_older_build_can_come_back() -> Result<()> {
     })
     .await?;
     share_groups_work(&mut cluster).await?;
-    the_old_build_is_refused(&mut cluster, 3).await?;
+    release_is_refused(&mut cluster, 3, BEFORE).await?;
 
     load.progress(100, RECOVERY_LIMIT).await?;
     let written = load.finish().await?;

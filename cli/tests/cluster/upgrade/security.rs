@@ -12,7 +12,7 @@ use kafka_protocol::messages::{AlterClientQuotasRequest, AlterUserScramCredentia
 use tidelog_client::{Admin, ClientConfig, Sasl, ScramHash};
 use tidelog_test_certificates::Authority;
 use tidelog_tests::broker::Broker;
-use tidelog_tests::cluster::{binary, find_previous_binary, previous_binary};
+use tidelog_tests::cluster::{binary, previous_binary};
 use tidelog_tests::load::Load;
 use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, ClusterOptions, topics, wait};
@@ -77,11 +77,8 @@ async fn nothing_new_is_written(broker: &Broker) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs an older release: `.ci/full upgrades` runs it"]
 async fn users_wait_until_no_older_build_can_come_back() -> Result<()> {
-    if find_previous_binary(OLDEST)?.is_none() {
-        println!("skipped: this checkout has no history to build an older binary from");
-        return Ok(());
-    }
     let mut cluster = Cluster::start_with(ClusterOptions {
         previous: Some(OLDEST),
         ..ClusterOptions::default()
