@@ -4,6 +4,7 @@
 
 mod access;
 mod commands;
+mod queues;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -403,7 +404,11 @@ async fn opens_whole(version: u32) -> Result<()> {
     if let Some(access) = access {
         access::lets_in(&cluster, access).await?;
     }
-    all_is_there(&cluster, &released, todays).await
+    all_is_there(&cluster, &released, todays).await?;
+    if let Some(queues) = released.written.get("queues") {
+        queues::resume(&cluster, queues).await?;
+    }
+    Ok(())
 }
 
 /// Every level but the newest has a last build, and so a folder.

@@ -9,6 +9,7 @@
 //! - [`shares`]: share groups.
 //! - [`examples`]: the client's examples.
 //! - [`released`]: the same as they were released; they go on working.
+//! - [`released_v6`]: those that the release of `metadata.version` 6 added.
 //! - [`ground`]: topics and records to check with.
 
 pub mod admin;
@@ -22,6 +23,12 @@ pub mod released;
 #[allow(warnings, reason = "as above, and it is only compiled")]
 #[path = "../../released/api.rs"]
 mod released_api;
+#[allow(warnings, reason = "never edited, whatever is deprecated")]
+#[path = "../../released/v6/examples.rs"]
+pub mod released_v6;
+#[allow(warnings, reason = "as above, and it is only compiled")]
+#[path = "../../released/v6/api.rs"]
+mod released_v6_api;
 pub mod security;
 pub mod shares;
 pub mod transactions;
@@ -152,6 +159,9 @@ checks! {
     }
     "shares": examples {
         example_queue,
+    }
+    "shares": released_v6 {
+        released_queue,
     }
     "nextgen": groups {
         the_broker_assigns,

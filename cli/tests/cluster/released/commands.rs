@@ -5,12 +5,21 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
+use tempfile::TempDir;
+use tidelog_tests::{Cluster, ClusterOptions};
 
 use super::released;
 use crate::tour::{Step, cluster_and_folder, matches, run, steps};
 
 /// What a page promises of an error.
 const REFUSED: &str = "tidelog: ";
+/// Messages that begin like an error, although their command succeeds.
+const WARNINGS: [&str; 2] = ["it has 2 partitions, not 3", "there was no topic"];
+
+fn is_error(line: &str) -> bool {
+    let message = line.strip_prefix(REFUSED);
+    message.is_some_and(|message| !WARNINGS.iter().any(|start| message.starts_with(start)))
+}
 
 /// Whether a printed value has all that was promised: objects may have more fields by now, and `…`
 /// is anything.
@@ -48,7 +57,7 @@ fn keeps(page: &str, at_least: usize, folder: &Path, bootstrap: &str) -> Result<
     for Step { command, expected } in steps {
         let (succeeds, printed) = run(&command, folder, bootstrap)?;
         let told = || format!("`{command}` prints:\n{}", printed.join("\n"));
-        let succeeded = !expected.iter().any(|line| line.starts_with(REFUSED));
+        let succeeded = !expected.iter().any(|line| is_error(line));
         ensure!(succeeds == succeeded, "succeeds: {succeeds}; {}", told());
         ensure!(printed.is_empty() == expected.is_empty(), told());
         if command.contains("--format") {
@@ -74,6 +83,30 @@ async fn commands_of_older_manuals_do_what_they_did() -> Result<()> {
 async fn scripts_find_what_they_read() -> Result<()> {
     let (cluster, folder) = cluster_and_folder().await?;
     keeps("json.md", 36, folder.path(), &cluster.bootstrap())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_tour_of_version_6_still_works() -> Result<()> {
+    let (cluster, folder) = cluster_and_folder().await?;
+    keeps("v6/cli.md", 85, folder.path(), &cluster.bootstrap())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_json_output_of_version_6_keeps_its_fields() -> Result<()> {
+    let authorizer = "'org.apache.kafka.metadata.authorizer.StandardAuthorizer'";
+    let settings = [
+        ("authorizer.class.name", authorizer),
+        ("super.users", "'User:ANONYMOUS'"),
+    ];
+    let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    let cluster = Cluster::start_with(ClusterOptions {
+        brokers: 1,
+        settings: settings.into(),
+        ..ClusterOptions::default()
+    })
+    .await?;
+    let folder = TempDir::new()?;
+    keeps("v6/json.md", 25, folder.path(), &cluster.bootstrap())
 }
 
 #[test]
