@@ -1,7 +1,8 @@
-# What .ci/run and .ci/full share: steps that are counted and timed, and the tools that they install.
+# What .ci/run and .ci/full share: steps that are counted and timed.
 # shellcheck shell=bash
+. .ci/tools.sh
 PASSED=0 FAILED=0
-TOOLS=$PWD/target/ci-tools LOGS=$PWD/target/ci-logs
+LOGS=$PWD/target/ci-logs
 # The release build that the README's commands make, for everybody else who needs brokers.
 README_TARGET=$PWD/target/readme
 TIDELOG=$README_TARGET/release/tidelog
@@ -59,17 +60,6 @@ finish() {
   [ "$FAILED" = 0 ]
 }
 
-# The Rust tools come as wheels that carry the binary: building cargo-deny takes minutes on two cores.
-rust_tool() {
-  [ -x "$TOOLS/bin/pip" ] || python3 -m venv "$TOOLS"
-  "$TOOLS/bin/pip" install -q --disable-pip-version-check --no-deps --only-binary :all: --require-hashes -r ".ci/$1.txt"
-}
-
-# system_packages NAMES...: of Debian, those that are missing.
-system_packages() {
-  dpkg -s "$@" > /dev/null 2>&1 || { apt-get update -qq && apt-get install -y -qq --no-install-recommends "$@"; }
-}
-
 # The README's commands as printed, from an empty folder.
 readme() {
   system_packages kcat && CARGO_TARGET_DIR=$README_TARGET tests/readme.py
@@ -90,6 +80,23 @@ lints() {
   local said
   said=$(cargo build --workspace --all-targets 2>&1) || { echo "$said"; return 1; }
   ! grep -E -A 12 '^(warning|error)' <<< "$said"
+}
+
+# upgrades "VERSION..." FILTER...: the upgrade tests, which `cargo test` ignores because they need older releases. The
+# current build comes first, because tests/previous reuses its dependencies; no compiler runs beside the tests.
+upgrades() {
+  local version versions=$1
+  shift
+  cargo test --workspace --test cluster --no-run || return 1
+  for version in $versions; do
+    tests/previous "$version" || return 1
+  done
+  cargo test --workspace --test cluster -- --ignored "$@"
+}
+
+# has_release VERSION: false only in a checkout that lacks the commit of that release and cannot fetch it.
+has_release() {
+  tests/previous --check "$1"
 }
 
 # console BINARY WORDS...: the console in Chromium.
@@ -133,7 +140,7 @@ partition_failures() {
 # fuzz SECONDS: each target for as long. A fuzzer's chatter goes to a file.
 fuzz() {
   local target log
-  rust_tool cargo-fuzz || return 1
+  install_tool cargo-fuzz || return 1
   for target in $(cargo +nightly metadata --no-deps --format-version 1 --manifest-path fuzz/Cargo.toml |
     python3 -c 'import json, sys; [print(t["name"]) for p in json.load(sys.stdin)["packages"] for t in p["targets"] if "bin" in t["kind"]]'); do
     log=$LOGS/fuzz-$target.txt
