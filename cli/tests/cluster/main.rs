@@ -50,6 +50,7 @@ mod reassignment;
 mod record_answers;
 mod released;
 mod restart;
+mod restore;
 mod retention;
 mod rights;
 mod rights_groups;

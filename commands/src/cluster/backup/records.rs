@@ -132,7 +132,20 @@ impl RecordsReader {
         Ok(Some((stored.offset, record)))
     }
 
-    fn read(&mut self) -> Result<Stored> {
+    /// Size of the largest record in the rest of the file, found without decoding records.
+    pub fn largest_record_bytes(mut self) -> Result<u64> {
+        let mut largest = 0;
+        while self.left > 0 {
+            let size = self.read_size();
+            let size = size.with_context(|| format!("{} is damaged", self.path.display()))?;
+            self.input.seek_relative(i64::try_from(size)?)?;
+            largest = largest.max(size);
+        }
+        Ok(largest)
+    }
+
+    /// Reads the next record's length prefix, and counts the whole record as read.
+    fn read_size(&mut self) -> Result<u64> {
         let mut prefix = Vec::with_capacity(10);
         loop {
             let mut byte = [0];
@@ -145,9 +158,13 @@ impl RecordsReader {
         let prefixed = prefix.len() as u64;
         let size = prost::decode_length_delimiter(&prefix[..])? as u64;
         ensure!(size + prefixed <= self.left, "a record of {size} bytes");
-        let mut body = vec![0; size as usize];
-        self.input.read_exact(&mut body)?;
         self.left -= size + prefixed;
+        Ok(size)
+    }
+
+    fn read(&mut self) -> Result<Stored> {
+        let mut body = vec![0; self.read_size()? as usize];
+        self.input.read_exact(&mut body)?;
         let mut body = Bytes::from(body);
         let stored = Stored::decode(&mut body)?;
         ensure!(!body.has_remaining(), "bytes behind a record");

@@ -1,6 +1,9 @@
 //! `tidelog cluster restore`.
 
-use super::manifest::{Configs, GroupEntry, Manifest, TopicEntry};
+use super::broker_settings::{self, BrokerSetting};
+use super::groups::{self, NewOffsets};
+use super::limits::Limits;
+use super::manifest::{Manifest, TopicEntry};
 use super::records::RecordsReader;
 use super::translate::Translation;
 use crate::output::Target;
@@ -8,25 +11,12 @@ use crate::progress::ProgressLine;
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use serde_json::json;
-use std::collections::{BTreeMap, HashMap};
 use std::io::Write;
 use std::path::PathBuf;
 use std::sync::Arc;
 use tidelog_client::{
-    Admin, ConfigChange, ConfigResource, ErrorCode, NewTopic, Producer, ProducerConfig,
-    StartPosition, TopicPartition,
+    Admin, ConfigChange, ConfigResource, NewTopic, Producer, ProducerConfig, StartPosition,
 };
-
-/// Settings a topic gets only when its records are there: until then none of them may expire, be
-/// compacted away, or be given another time.
-const AFTERWARDS: [(&str, &str); 6] = [
-    ("retention.ms", "-1"),
-    ("retention.bytes", "-1"),
-    ("cleanup.policy", "delete"),
-    ("message.timestamp.type", "CreateTime"),
-    ("message.timestamp.before.max.ms", "9223372036854775807"),
-    ("message.timestamp.after.max.ms", "9223372036854775807"),
-];
 
 /// Brings a backup into a cluster that has no topics.
 #[derive(Debug, Args)]
@@ -37,46 +27,112 @@ pub struct Restore {
     /// Only check the backup and whether the cluster could take it
     #[arg(long)]
     dry_run: bool,
-    /// The cluster may have topics, though none of those in the backup
+    /// The cluster may have topics, though none of those in the backup; the settings of brokers
+    /// and of existing groups are not changed
     #[arg(long)]
     beside: bool,
     /// Replicas of each partition, instead of as many as there were
     #[arg(long, value_name = "N")]
     replication_factor: Option<i16>,
+    /// Do not restore the offsets and settings of this group; may be given several times
+    #[arg(long, value_name = "GROUP")]
+    skip_group: Vec<String>,
 }
 
-/// New offsets by old, of each partition that groups have committed offsets of.
-type NewOffsets = HashMap<(String, i32), BTreeMap<i64, i64>>;
+/// What a restore has done, or would do.
+struct Summary {
+    topics: usize,
+    groups: usize,
+    records: u64,
+    broker_settings: Vec<BrokerSetting>,
+}
 
 impl Restore {
     pub async fn run(&self, target: &Target, admin: &Admin) -> Result<()> {
         let manifest = Manifest::read(&self.dir)?;
         self.check_target(&manifest, admin).await?;
-        let mut records = 0;
-        if !self.dry_run {
-            broker_configs(&manifest, admin).await?;
-            let producer = ProducerConfig::default().with_create_topics(false);
-            let producer = Producer::new(target.client()?, producer).await?;
-            let mut moved = NewOffsets::new();
-            let progress = ProgressLine::new();
-            let count = manifest.topics.len();
-            for (index, topic) in manifest.topics.iter().enumerate() {
-                let name = &topic.name;
-                progress.show(&format!(
-                    "{index} of {count} topics; {records} records; {name}"
-                ));
-                let restored = self
-                    .topic(topic, &manifest, admin, &producer, &mut moved)
-                    .await;
-                records += restored.with_context(|| format!("topic {:?}", topic.name))?;
-            }
-            producer.close().await?;
-            for group in &manifest.groups {
-                let restored = restore_group(group, admin, &moved).await;
-                restored.with_context(|| format!("group {:?}", group.group))?;
+        let groups = groups::plan(&manifest, admin, &self.skip_group, self.beside).await?;
+        let broker_settings = self.broker_settings(&manifest, admin).await?;
+        if !target.json() {
+            // At once, because they stay in effect if a later step fails.
+            let verb = if self.dry_run { "would set" } else { "set" };
+            for setting in &broker_settings {
+                writeln!(std::io::stdout(), "{verb} {setting}")?;
             }
         }
-        self.report(&manifest, records, target.json())
+        let mut records = 0;
+        if !self.dry_run {
+            let mut moved = NewOffsets::new();
+            records = self.topics(&manifest, target, admin, &mut moved).await?;
+            for group in &groups {
+                let restored = group.restore(admin, &moved).await;
+                restored.with_context(|| format!("group {:?}", group.entry.group))?;
+            }
+        }
+        let summary = Summary {
+            topics: manifest.topics.len(),
+            groups: groups.len(),
+            records,
+            broker_settings,
+        };
+        self.report(&summary, target.json())
+    }
+
+    /// Applies the backup's broker settings and returns them. With `--beside` none is applied,
+    /// because they affect other topics: a shorter default retention would delete their records.
+    async fn broker_settings(
+        &self,
+        manifest: &Manifest,
+        admin: &Admin,
+    ) -> Result<Vec<BrokerSetting>> {
+        let settings = broker_settings::in_backup(manifest);
+        if !self.beside {
+            return broker_settings::apply(settings, admin, self.dry_run).await;
+        }
+        for setting in settings {
+            eprintln!(
+                "tidelog: --beside does not change broker settings; the backup has {setting}"
+            );
+        }
+        Ok(Vec::new())
+    }
+
+    /// Restores all topics and returns the number of records.
+    async fn topics(
+        &self,
+        manifest: &Manifest,
+        target: &Target,
+        admin: &Admin,
+        moved: &mut NewOffsets,
+    ) -> Result<u64> {
+        let connect = async |config: ProducerConfig| -> Result<Producer> {
+            Ok(Producer::new(target.client()?, config.with_create_topics(false)).await?)
+        };
+        let default_producer = connect(ProducerConfig::default()).await?;
+        let progress = ProgressLine::new();
+        let count = manifest.topics.len();
+        let mut records = 0;
+        for (index, topic) in manifest.topics.iter().enumerate() {
+            let name = &topic.name;
+            progress.show(&format!(
+                "{index} of {count} topics; {records} records; {name}"
+            ));
+            let limits = Limits::of(&self.dir, topic)?;
+            let own_producer = match limits.producer() {
+                Some(config) => Some(connect(config).await?),
+                None => None,
+            };
+            let producer = own_producer.as_ref().unwrap_or(&default_producer);
+            let restored = self
+                .topic(topic, &limits, manifest, admin, producer, moved)
+                .await;
+            records += restored.with_context(|| format!("topic {name:?}"))?;
+            if let Some(producer) = own_producer {
+                producer.close().await?;
+            }
+        }
+        default_producer.close().await?;
+        Ok(records)
     }
 
     /// # Errors
@@ -94,14 +150,6 @@ impl Restore {
                 );
             }
         }
-        let present = admin.list_groups().await?;
-        for group in &manifest.groups {
-            let name = &group.group;
-            let known = present.iter().any(|p| p.group_id == *name);
-            if known && !admin.group_offsets(name).await?.is_empty() {
-                bail!("the cluster has committed offsets of group {name:?} already");
-            }
-        }
         Ok(())
     }
 
@@ -109,13 +157,15 @@ impl Restore {
     async fn topic(
         &self,
         topic: &TopicEntry,
+        limits: &Limits,
         manifest: &Manifest,
         admin: &Admin,
         producer: &Producer,
         moved: &mut NewOffsets,
     ) -> Result<u64> {
         let mut configs = topic.configs.clone();
-        for (name, value) in AFTERWARDS {
+        let lifted = limits.settings();
+        for &(name, value) in &lifted {
             configs.insert(name.to_owned(), value.to_owned());
         }
         let new = NewTopic {
@@ -142,21 +192,23 @@ impl Restore {
         }
         producer.flush().await?;
         check_ends(topic, admin).await?;
-        let changes = AFTERWARDS.map(|(setting, _)| match topic.configs.get(setting) {
+        let reset = |&(setting, _): &(&str, &str)| match topic.configs.get(setting) {
             Some(value) => ConfigChange::Set(setting.to_owned(), value.clone()),
             None => ConfigChange::Delete(setting.to_owned()),
-        });
+        };
+        let changes: Vec<_> = lifted.iter().map(reset).collect();
         let resource = ConfigResource::Topic(topic.name.clone());
         admin.alter_configs(&resource, &changes, false).await?;
         Ok(topic.partitions.iter().map(|p| p.records).sum())
     }
 
-    fn report(&self, manifest: &Manifest, records: u64, json: bool) -> Result<()> {
-        let (topics, groups) = (manifest.topics.len(), manifest.groups.len());
+    fn report(&self, summary: &Summary, json: bool) -> Result<()> {
+        let (topics, groups, records) = (summary.topics, summary.groups, summary.records);
         let mut out = std::io::stdout().lock();
         if json {
             let line = json!({
                 "topics": topics, "groups": groups, "records": records, "dry_run": self.dry_run,
+                "broker_settings": summary.broker_settings,
             });
             writeln!(out, "{line}")?;
         } else if self.dry_run {
@@ -184,62 +236,6 @@ async fn check_ends(topic: &TopicEntry, admin: &Admin) -> Result<()> {
             end == expected,
             "partition {partition} ends at {end} after {expected} records; does somebody write to it?"
         );
-    }
-    Ok(())
-}
-
-fn set_all(configs: &Configs) -> Vec<ConfigChange> {
-    let set = configs.iter();
-    set.map(|(name, value)| ConfigChange::Set(name.clone(), value.clone()))
-        .collect()
-}
-
-/// Settings of brokers by their ids; those of ids that the cluster lacks are left out, and those
-/// that it does not know or take: a backup may come from Apache Kafka.
-async fn broker_configs(manifest: &Manifest, admin: &Admin) -> Result<()> {
-    let cluster = admin.describe_cluster().await?;
-    for (broker, configs) in &manifest.broker_configs {
-        let resource = match broker.parse() {
-            Ok(id) if cluster.brokers.iter().any(|b| b.id == id) => ConfigResource::Broker(id),
-            Ok(id) => {
-                eprintln!("tidelog: broker {id} is not in this cluster; its settings are left out");
-                continue;
-            }
-            Err(_) => ConfigResource::AllBrokers,
-        };
-        for (name, value) in configs {
-            let change = ConfigChange::Set(name.clone(), value.clone());
-            match admin.alter_configs(&resource, &[change], false).await {
-                Err(error) if error.code() == Some(ErrorCode::INVALID_CONFIG) => {
-                    eprintln!("tidelog: a setting of brokers is left out: {error}");
-                }
-                altered => altered?,
-            }
-        }
-    }
-    Ok(())
-}
-
-async fn restore_group(group: &GroupEntry, admin: &Admin, moved: &NewOffsets) -> Result<()> {
-    let mut offsets = BTreeMap::new();
-    for committed in &group.offsets {
-        let of = moved.get(&(committed.topic.clone(), committed.partition));
-        let new = of.and_then(|of| of.get(&committed.offset));
-        let new =
-            new.with_context(|| format!("topic {:?} is not in the backup", committed.topic))?;
-        offsets.insert(
-            TopicPartition::new(&*committed.topic, committed.partition),
-            *new,
-        );
-    }
-    if !offsets.is_empty() {
-        admin.alter_group_offsets(&group.group, &offsets).await?;
-    }
-    if !group.configs.is_empty() {
-        let resource = ConfigResource::Group(group.group.clone());
-        admin
-            .alter_configs(&resource, &set_all(&group.configs), false)
-            .await?;
     }
     Ok(())
 }

@@ -1,0 +1,183 @@
+//! `tidelog cluster restore` into a cluster that is in use, and with records above the limits.
+
+use anyhow::{Context, Result, ensure};
+use std::collections::BTreeMap;
+use tempfile::TempDir;
+use tidelog_client::{
+    Admin, Compression, ConfigResource, ConfigSource, Consumer, ConsumerConfig, Producer,
+    ProducerConfig, Record, StartPosition, TopicPartition,
+};
+use tidelog_tests::client_suite::ground::client;
+use tidelog_tests::{Cluster, ClusterOptions, wait};
+
+use super::RECOVERY_LIMIT;
+
+/// One broker, and a folder for a backup.
+struct Fixture {
+    cluster: Cluster,
+    admin: Admin,
+    folder: TempDir,
+}
+
+impl Fixture {
+    async fn start() -> Result<Fixture> {
+        let cluster = Cluster::start_with(ClusterOptions {
+            brokers: 1,
+            ..ClusterOptions::default()
+        })
+        .await?;
+        Ok(Fixture {
+            admin: Admin::new(client(&cluster.bootstrap())).await?,
+            cluster,
+            folder: TempDir::new()?,
+        })
+    }
+
+    /// Runs a command line in which `BACKUP` stands for the folder.
+    fn run(&self, line: &str) -> Result<String> {
+        let folder = self.folder.path().to_str().context("a UTF-8 path")?;
+        let args = line.split(' ');
+        let args: Vec<_> = args
+            .map(|a| if a == "BACKUP" { folder } else { a })
+            .collect();
+        self.cluster.command(&args)
+    }
+
+    async fn settings(
+        &self,
+        resource: ConfigResource,
+        source: ConfigSource,
+    ) -> Result<BTreeMap<String, String>> {
+        let all = self.admin.describe_configs(&resource).await?.into_iter();
+        let set = all.filter(|entry| entry.source == source);
+        Ok(set.filter_map(|e| Some((e.name, e.value?))).collect())
+    }
+
+    async fn default_retention_ms(&self) -> Result<String> {
+        let source = ConfigSource::DynamicDefaultBroker;
+        let mut settings = self.settings(ConfigResource::AllBrokers, source).await?;
+        settings.remove("log.retention.ms").context("a retention")
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_full_restore_changes_broker_settings_and_it_lists_them() -> Result<()> {
+    let fixture = Fixture::start().await?;
+    fixture.run("topic create prices ledger")?;
+    fixture.run("broker alter all --set log.retention.ms=43200000")?;
+    fixture.run("broker alter 1 --set broker.maintenance=true")?;
+    fixture.run("group alter jobs --set share.delivery.count.limit=3")?;
+    let (group, source) = (ConfigResource::Group("jobs".into()), ConfigSource::Group);
+    // A group is in a backup once it exists.
+    let offsets = [(TopicPartition::new("ledger", 0), 0)].into();
+    fixture.admin.alter_group_offsets("jobs", &offsets).await?;
+    fixture.run("cluster backup BACKUP --topic prices")?;
+    fixture.run("broker alter all --set log.retention.ms=7776000000")?;
+    fixture.run("broker maintenance 1 off")?;
+    fixture.run("group alter jobs --set share.delivery.count.limit=4")?;
+    fixture.run("topic delete prices")?;
+
+    fixture.run("cluster restore BACKUP --beside")?;
+    ensure!(fixture.default_retention_ms().await? == "7776000000");
+    let of_group = fixture.settings(group, source).await?;
+    ensure!(of_group["share.delivery.count.limit"] == "4");
+
+    fixture.run("topic delete prices ledger")?;
+    let setting = "set log.retention.ms=43200000 for all brokers\n";
+    let planned = fixture.run("cluster restore BACKUP --dry-run")?;
+    ensure!(
+        planned.starts_with(&format!("would {setting}")),
+        "{planned}"
+    );
+    ensure!(fixture.default_retention_ms().await? == "7776000000");
+    let done = fixture.run("cluster restore BACKUP")?;
+    ensure!(done.starts_with(setting), "{done}");
+    ensure!(fixture.default_retention_ms().await? == "43200000");
+    let own = fixture.settings(ConfigResource::Broker(1), ConfigSource::DynamicBroker);
+    let own = own.await?;
+    ensure!(own.is_empty(), "maintenance was restored: {own:?}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_record_that_fits_only_when_compressed_is_restored() -> Result<()> {
+    let fixture = Fixture::start().await?;
+    let bootstrap = fixture.cluster.bootstrap();
+    fixture.run("topic create large --partitions 1 --config segment.bytes=1048576")?;
+    // The second is larger than a default producer's buffer.
+    let values = [1_700_000, 33 << 20].map(|bytes| vec![b'x'; bytes]);
+    let config = ProducerConfig::default()
+        .with_compression(Compression::Gzip)
+        .with_buffer_bytes(64 << 20);
+    let producer = Producer::new(client(&bootstrap), config).await?;
+    for value in &values {
+        producer.send(Record::new("large", value.clone())).await?;
+    }
+    producer.close().await?;
+    fixture.run("cluster backup BACKUP")?;
+    fixture.run("topic delete large")?;
+    fixture.run("cluster restore BACKUP")?;
+
+    let mut consumer = Consumer::new(client(&bootstrap), ConsumerConfig::default()).await?;
+    let start = ("large".to_owned(), 0, StartPosition::Earliest);
+    consumer.assign([start]).await?;
+    let mut restored = Vec::new();
+    while restored.len() < values.len() {
+        let records = consumer.next().await?.records.into_iter();
+        restored.extend(records.filter_map(|record| record.value));
+    }
+    ensure!(restored == values);
+    let topic = ConfigResource::Topic("large".to_owned());
+    let settings = fixture.settings(topic, ConfigSource::Topic).await?;
+    let own = [("segment.bytes".to_owned(), "1048576".to_owned())];
+    ensure!(settings == own.into(), "{settings:?}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_keeps_its_offsets_in_other_topics() -> Result<()> {
+    let fixture = Fixture::start().await?;
+    fixture.run("topic create deleted kept --partitions 1")?;
+    for topic in ["deleted", "kept", "kept"] {
+        fixture.run(&format!("produce {topic} record"))?;
+    }
+    let (deleted, kept) = (
+        TopicPartition::new("deleted", 0),
+        TopicPartition::new("kept", 0),
+    );
+    let admin = &fixture.admin;
+    let offsets = [(deleted.clone(), 1), (kept.clone(), 2)].into();
+    admin.alter_group_offsets("g", &offsets).await?;
+    fixture.run("cluster backup BACKUP --topic deleted")?;
+    let delete = async || {
+        fixture.run("topic delete deleted")?;
+        wait::until("the offset is deleted", RECOVERY_LIMIT, async || {
+            let committed = admin.group_offsets("g").await?;
+            Ok((!committed.contains_key(&deleted)).then_some(()))
+        })
+        .await
+    };
+    delete().await?;
+    fixture.run("cluster restore BACKUP --beside")?;
+    let committed = admin.group_offsets("g").await?;
+    ensure!((committed[&deleted].offset, committed[&kept].offset) == (1, 2));
+
+    // With an active member, the restore is refused before it creates the topic.
+    delete().await?;
+    let bootstrap = fixture.cluster.bootstrap();
+    let args = ["consume", "kept", "--follow", "--group", "g"];
+    let _member = tokio::process::Command::new(tidelog_tests::cluster::binary()?)
+        .args(args)
+        .args(["--bootstrap", &bootstrap])
+        .kill_on_drop(true)
+        .spawn()?;
+    wait::until("a member", RECOVERY_LIMIT, async || {
+        Ok((!admin.describe_group("g").await?.members.is_empty()).then_some(()))
+    })
+    .await?;
+    let refused = fixture.run("cluster restore BACKUP --beside").err();
+    let refused = refused.context("a refusal")?.to_string();
+    ensure!(refused.contains("--skip-group g"), "{refused}");
+    fixture.run("cluster restore BACKUP --beside --skip-group g")?;
+    Ok(())
+}

@@ -1,0 +1,114 @@
+//! The groups of a backup: which offsets and settings a restore writes, without overwriting any.
+
+use super::manifest::{GroupEntry, Manifest};
+use anyhow::{Context, Result, bail, ensure};
+use std::collections::{BTreeMap, HashMap};
+use tidelog_client::{Admin, ConfigChange, ConfigResource, ConfigSource, TopicPartition};
+
+/// For each partition with committed offsets: the offset in the restored topic by the old offset.
+pub type NewOffsets = HashMap<(String, i32), BTreeMap<i64, i64>>;
+
+/// What a restore writes for one group.
+pub struct GroupPlan<'a> {
+    pub entry: &'a GroupEntry,
+    with_settings: bool,
+}
+
+/// Plans all groups but those in `skipped`. With `keep_settings`, a group that the cluster knows
+/// keeps its settings, because they also apply to topics that are not in the backup.
+///
+/// # Errors
+/// When a group has committed an offset for a partition of the backup, or has active members.
+pub async fn plan<'a>(
+    manifest: &'a Manifest,
+    admin: &Admin,
+    skipped: &[String],
+    keep_settings: bool,
+) -> Result<Vec<GroupPlan<'a>>> {
+    for name in skipped {
+        ensure!(
+            manifest.groups.iter().any(|entry| entry.group == *name),
+            "--skip-group: the backup has no group {name:?}"
+        );
+    }
+    let listed = admin.list_groups().await?;
+    let mut plans = Vec::new();
+    for entry in &manifest.groups {
+        let name = &entry.group;
+        if skipped.contains(name) {
+            continue;
+        }
+        let exists = listed.iter().any(|group| group.group_id == *name);
+        if exists && !entry.offsets.is_empty() {
+            check_offsets_can_be_written(entry, admin).await?;
+        }
+        let mut with_settings = !entry.configs.is_empty();
+        if with_settings && keep_settings && (exists || has_settings(name, admin).await?) {
+            eprintln!("tidelog: group {name:?} exists and keeps its settings");
+            with_settings = false;
+        }
+        if with_settings || !entry.offsets.is_empty() {
+            plans.push(GroupPlan {
+                entry,
+                with_settings,
+            });
+        }
+    }
+    Ok(plans)
+}
+
+async fn check_offsets_can_be_written(entry: &GroupEntry, admin: &Admin) -> Result<()> {
+    let name = &entry.group;
+    let committed = admin.group_offsets(name).await?;
+    for offset in &entry.offsets {
+        let partition = TopicPartition::new(&*offset.topic, offset.partition);
+        if committed.contains_key(&partition) {
+            bail!(
+                "group {name:?} has a committed offset for {partition} already; remove it with \
+                 `tidelog group delete-offsets`, or keep it with --skip-group {name}"
+            );
+        }
+    }
+    // The coordinator would reject the commit, but only after all records have been restored.
+    ensure!(
+        admin.describe_group(name).await?.members.is_empty(),
+        "group {name:?} has active members, so its offsets cannot be restored; stop its consumers, \
+         or restore without its offsets with --skip-group {name}"
+    );
+    Ok(())
+}
+
+async fn has_settings(group: &str, admin: &Admin) -> Result<bool> {
+    let resource = ConfigResource::Group(group.to_owned());
+    let settings = admin.describe_configs(&resource).await?;
+    Ok(settings.iter().any(|s| s.source == ConfigSource::Group))
+}
+
+impl GroupPlan<'_> {
+    /// Commits the translated offsets and applies the settings.
+    pub async fn restore(&self, admin: &Admin, moved: &NewOffsets) -> Result<()> {
+        let group = self.entry;
+        let mut offsets = BTreeMap::new();
+        for committed in &group.offsets {
+            let of = moved.get(&(committed.topic.clone(), committed.partition));
+            let new = of.and_then(|of| of.get(&committed.offset));
+            let new =
+                new.with_context(|| format!("topic {:?} is not in the backup", committed.topic))?;
+            offsets.insert(
+                TopicPartition::new(&*committed.topic, committed.partition),
+                *new,
+            );
+        }
+        if !offsets.is_empty() {
+            admin.alter_group_offsets(&group.group, &offsets).await?;
+        }
+        if self.with_settings {
+            let set =
+                |(name, value): (&String, &String)| ConfigChange::Set(name.clone(), value.clone());
+            let changes: Vec<_> = group.configs.iter().map(set).collect();
+            let resource = ConfigResource::Group(group.group.clone());
+            admin.alter_configs(&resource, &changes, false).await?;
+        }
+        Ok(())
+    }
+}

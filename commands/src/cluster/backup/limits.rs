@@ -1,0 +1,64 @@
+//! Limits that are lifted while a topic's records are restored.
+
+use super::manifest::TopicEntry;
+use super::records::RecordsReader;
+use anyhow::Result;
+use std::path::Path;
+use tidelog_client::{Compression, ProducerConfig};
+
+/// Until all records are written, none may expire, be compacted away, get another timestamp, or be
+/// rejected for its size. A topic may hold records above its `max.message.bytes`: the limit
+/// applies to compressed batches, and may have been lowered later.
+const ALWAYS_LIFTED: [(&str, &str); 7] = [
+    ("retention.ms", "-1"),
+    ("retention.bytes", "-1"),
+    ("cleanup.policy", "delete"),
+    ("message.timestamp.type", "CreateTime"),
+    ("message.timestamp.before.max.ms", "9223372036854775807"),
+    ("message.timestamp.after.max.ms", "9223372036854775807"),
+    ("max.message.bytes", "536870912"),
+];
+
+/// A record up to this size fits into the smallest segment that a topic can have, 1 MiB.
+const ORDINARY_RECORD_BYTES: u64 = 1_000_000;
+
+/// How one topic is written during a restore.
+pub struct Limits {
+    /// Size of the largest record, if it is above [`ORDINARY_RECORD_BYTES`].
+    large_record_bytes: Option<u64>,
+}
+
+impl Limits {
+    /// Finds the topic's largest record in the backup in `folder`.
+    pub fn of(folder: &Path, topic: &TopicEntry) -> Result<Limits> {
+        let mut largest = 0;
+        for partition in &topic.partitions {
+            if partition.bytes > ORDINARY_RECORD_BYTES {
+                let reader = RecordsReader::open(folder, partition)?;
+                largest = largest.max(reader.largest_record_bytes()?);
+            }
+        }
+        Ok(Limits {
+            large_record_bytes: (largest > ORDINARY_RECORD_BYTES).then_some(largest),
+        })
+    }
+
+    /// Topic settings that replace the topic's own until its records are written.
+    pub fn settings(&self) -> Vec<(&'static str, &'static str)> {
+        let mut settings = ALWAYS_LIFTED.to_vec();
+        if self.large_record_bytes.is_some() {
+            // Apache Kafka rejects a batch that is larger than a segment.
+            settings.push(("segment.bytes", "1073741824"));
+        }
+        settings
+    }
+
+    /// `None` if the default producer can write the topic. Large records are compressed, because
+    /// uncompressed they may exceed the brokers' `socket.request.max.bytes`.
+    pub fn producer(&self) -> Option<ProducerConfig> {
+        let largest = usize::try_from(self.large_record_bytes?).ok()?;
+        let config = ProducerConfig::default().with_compression(Compression::Gzip);
+        let buffer_bytes = config.buffer_bytes.saturating_add(largest);
+        Some(config.with_buffer_bytes(buffer_bytes))
+    }
+}
