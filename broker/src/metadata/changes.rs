@@ -232,7 +232,8 @@ pub fn plan_topic(
                 .replication_factor
                 .unwrap_or(cluster.config.fixed.default_replication_factor);
             let factor = usize::try_from(factor).unwrap_or(0);
-            place(&image, count as usize, factor, ahead)
+            let alive = cluster.node.alive_brokers();
+            place(&image, &alive, count as usize, factor, ahead)
                 .map_err(|m| Refused::new(ResponseError::InvalidReplicationFactor, m))?
         }
     };
@@ -337,14 +338,27 @@ pub async fn begin_topic(
     })
 }
 
+/// How long a request with this `timeout_ms` waits for the leaders of new partitions. The response
+/// must arrive before the client gives up: a retry would be told that the topic exists already.
+pub fn leader_wait_limit(timeout_ms: i32) -> Duration {
+    const LIMIT_MAX: Duration = Duration::from_secs(60);
+    let timeout = Duration::from_millis(timeout_ms.max(0) as u64);
+    (timeout * 3 / 4).min(LIMIT_MAX)
+}
+
 /// Waits until the partitions from `first` on have leaders. A creation is committed whether or not
-/// this succeeds: clients retry on LEADER_NOT_AVAILABLE.
+/// this succeeds: clients retry on LEADER_NOT_AVAILABLE. A partition without a majority of living
+/// replicas cannot elect a leader, and is not waited for.
 pub async fn wait_for_leaders(cluster: &Cluster, topic: &Topic, first: usize, limit: Duration) {
     let deadline = Instant::now() + limit;
     let mut changes = cluster.node.watch_leaders();
     let new = &topic.partitions[first..];
     let count_led = |partitions: &[PartitionMeta]| {
-        let is_led = |p: &&PartitionMeta| cluster.node.leader_of(p.group).is_some();
+        let alive = cluster.node.alive_brokers();
+        let is_led = |p: &&PartitionMeta| {
+            let living = p.replicas.iter().filter(|b| alive.contains(b)).count();
+            living * 2 <= p.replicas.len() || cluster.node.leader_of(p.group).is_some()
+        };
         partitions.iter().take_while(is_led).count()
     };
     // Thousands of partitions get their leaders one by one: at each change only the first one is
@@ -416,8 +430,9 @@ fn plan_partitions(
             sets.to_vec()
         }
         None => {
-            let factor = topic.partitions.first().map_or(1, |p| p.replicas.len());
-            place(&image, new, factor, ahead)
+            let factor = topic.partitions.first().map_or(1, |p| p.target().len());
+            let alive = cluster.node.alive_brokers();
+            place(&image, &alive, new, factor, ahead)
                 .map_err(|m| Refused::new(ResponseError::InvalidReplicationFactor, m))?
         }
     };

@@ -192,6 +192,13 @@ impl MetadataImage {
         format!("{topic}-{partition}")
     }
 
+    /// How many of `replicas` are in the rack of `broker`. Brokers without a rack share one.
+    pub fn count_in_rack_of(&self, broker: BrokerId, replicas: &[BrokerId]) -> usize {
+        let rack = |id: BrokerId| self.brokers.get(&id).and_then(|b| b.rack.as_deref());
+        let wanted = rack(broker);
+        replicas.iter().filter(|id| rack(**id) == wanted).count()
+    }
+
     /// Brokers that are to lead nothing for now: `broker.maintenance` is set for them.
     pub fn in_maintenance(&self) -> BTreeSet<BrokerId> {
         self.with_switch(MAINTENANCE)

@@ -54,24 +54,32 @@ fn count<'a>(brokers: impl Iterator<Item = &'a BrokerId>) -> BTreeMap<BrokerId, 
     counts
 }
 
-/// Replica sets for `count` new partitions: leaders (the first of each set) go round the brokers
-/// from where the cluster and what is `ahead` of it have the fewest, and racks alternate, as in
-/// Kafka's rack-aware assignment. Brokers that are decommissioned get none.
+/// Replica sets for `count` new partitions, the preferred leader first.
+///
+/// Leaders rotate over the `alive` brokers, starting at the one that leads the fewest partitions,
+/// including those in `ahead`. Each follower comes from the rack that has the fewest replicas of the
+/// partition so far. A dead broker is used only when every living one has a replica already, and a
+/// decommissioned one never.
 ///
 /// # Errors
 /// When there are fewer brokers than replicas asked for.
 pub fn place(
     image: &MetadataImage,
+    alive: &[BrokerId],
     count: usize,
     replication_factor: usize,
     ahead: &Ahead,
 ) -> Result<Vec<Vec<BrokerId>>, String> {
-    let brokers = alternate_racks(image);
-    if replication_factor == 0 || replication_factor > brokers.len() {
+    let mut brokers = alternate_racks(image, |broker| alive.contains(&broker));
+    let mut dead = alternate_racks(image, |broker| !alive.contains(&broker));
+    let staying = brokers.len() + dead.len();
+    if replication_factor == 0 || replication_factor > staying {
         return Err(format!(
-            "Unable to replicate the partition {replication_factor} time(s): there are {} brokers that stay.",
-            brokers.len()
+            "Unable to replicate the partition {replication_factor} time(s): there are {staying} brokers that stay."
         ));
+    }
+    if brokers.is_empty() {
+        brokers = std::mem::take(&mut dead);
     }
     let n = brokers.len();
     let mut ahead = ahead.leaders.lock();
@@ -90,26 +98,44 @@ pub fn place(
             *ahead.entry(brokers[first]).or_default() += 1;
             // The followers' distance shifts with every round, so that one broker's followers are
             // spread over all the others.
-            let shift = if n > 1 { partition / n % (n - 1) } else { 0 };
-            (0..replication_factor)
-                .map(|replica| match replica {
-                    0 => brokers[first],
-                    r => brokers[(first + 1 + (shift + r - 1) % (n - 1)) % n],
-                })
-                .collect()
+            let shift = partition / n;
+            let living = (0..n - 1).map(|i| brokers[(first + 1 + (shift + i) % (n - 1)) % n]);
+            let dead = (0..dead.len()).map(|i| dead[(partition + i) % dead.len()]);
+            let mut replicas = vec![brokers[first]];
+            add_followers(image, &mut replicas, living.collect(), replication_factor);
+            add_followers(image, &mut replicas, dead.collect(), replication_factor);
+            replicas
         })
         .collect())
 }
 
-/// Brokers ordered so that neighbours are in different racks where possible.
-fn alternate_racks(image: &MetadataImage) -> Vec<BrokerId> {
+/// Adds candidates until there are `wanted` replicas: each time the first one of those whose rack
+/// has the fewest.
+fn add_followers(
+    image: &MetadataImage,
+    replicas: &mut Vec<BrokerId>,
+    mut candidates: Vec<BrokerId>,
+    wanted: usize,
+) {
+    while replicas.len() < wanted {
+        let in_rack = |at: &usize| image.count_in_rack_of(candidates[*at], replicas);
+        let Some(best) = (0..candidates.len()).min_by_key(in_rack) else {
+            return;
+        };
+        replicas.push(candidates.remove(best));
+    }
+}
+
+/// The `selected` brokers that are not decommissioned, ordered so that neighbours are in different
+/// racks where possible.
+fn alternate_racks(image: &MetadataImage, selected: impl Fn(BrokerId) -> bool) -> Vec<BrokerId> {
     let mut racks: BTreeMap<Option<&str>, Vec<BrokerId>> = BTreeMap::new();
     let leaving = image.leaving();
-    for broker in image.brokers.values().filter(|b| !leaving.contains(&b.id)) {
-        racks
-            .entry(broker.rack.as_deref())
-            .or_default()
-            .push(broker.id);
+    for broker in image.brokers.values() {
+        if selected(broker.id) && !leaving.contains(&broker.id) {
+            let rack = racks.entry(broker.rack.as_deref()).or_default();
+            rack.push(broker.id);
+        }
     }
     let longest = racks.values().map(Vec::len).max().unwrap_or(0);
     (0..longest)
@@ -122,6 +148,7 @@ mod tests {
     use super::*;
     use crate::metadata::image::BrokerMeta;
     use proptest::prelude::*;
+    use std::collections::BTreeSet;
 
     fn image(racks: &[Option<&str>]) -> MetadataImage {
         let mut image = MetadataImage::default();
@@ -143,11 +170,47 @@ mod tests {
         image
     }
 
+    fn all(image: &MetadataImage) -> Vec<BrokerId> {
+        image.brokers.keys().copied().collect()
+    }
+
     proptest! {
+        #[test]
+        fn replicas_are_on_living_brokers_and_spread_over_racks(
+            brokers in proptest::collection::vec((0_usize..4, proptest::bool::weighted(0.75)), 1..10),
+            count in 1_usize..40,
+            factor in 1_usize..6,
+        ) {
+            let names = [None, Some("a"), Some("b"), Some("c")];
+            let racks: Vec<_> = brokers.iter().map(|(rack, _)| names[*rack]).collect();
+            let image = image(&racks);
+            let rack = |b: &BrokerId| racks[b.0 as usize - 1];
+            let mut alive = all(&image);
+            alive.retain(|b| brokers[b.0 as usize - 1].1);
+            let factor = factor.min(brokers.len());
+            let sets = place(&image, &alive, count, factor, &Ahead::default()).expect("enough brokers");
+            let living_racks: BTreeSet<_> = alive.iter().map(rack).collect();
+            for set in &sets {
+                prop_assert_eq!(set.iter().collect::<BTreeSet<_>>().len(), factor);
+                let living: Vec<_> = set.iter().copied().take_while(|b| alive.contains(b)).collect();
+                prop_assert_eq!(living.len(), factor.min(alive.len()), "{:?}", set);
+                let used: BTreeSet<_> = living.iter().map(rack).collect();
+                prop_assert_eq!(used.len(), factor.min(living_racks.len()), "{:?}", set);
+                // No rack has two replicas more than a rack with an unused living broker.
+                let in_rack = |b: &BrokerId| living.iter().filter(|r| rack(r) == rack(b)).count();
+                let fullest = living.iter().map(in_rack).max().unwrap_or(0);
+                for unused in alive.iter().filter(|b| !set.contains(b)) {
+                    prop_assert!(in_rack(unused) + 1 >= fullest, "{:?}", set);
+                }
+            }
+            let leads = alive.iter().map(|b| sets.iter().filter(|set| set[0] == *b).count());
+            prop_assert!(leads.clone().max().unwrap_or(0) - leads.min().unwrap_or(0) <= 1);
+        }
+
         #[test]
         fn replicas_are_distinct_and_leaders_even(brokers in 1_usize..8, count in 1_usize..60, rf in 1_usize..8) {
             let image = image(&vec![None; brokers]);
-            match place(&image, count, rf, &Ahead::default()) {
+            match place(&image, &all(&image), count, rf, &Ahead::default()) {
                 Err(_) => prop_assert!(rf > brokers),
                 Ok(sets) => {
                     prop_assert!(rf <= brokers);
@@ -170,7 +233,7 @@ mod tests {
     #[test]
     fn topics_that_are_created_at_once_begin_at_different_brokers() {
         let (image, ahead) = (image(&[None; 3]), Ahead::default());
-        let first = |_| place(&image, 1, 3, &ahead).expect("enough brokers")[0][0].0;
+        let first = |_| place(&image, &all(&image), 1, 3, &ahead).expect("enough brokers")[0][0].0;
         assert_eq!((0..6).map(first).collect::<Vec<_>>(), [1, 2, 3, 1, 2, 3]);
     }
 
@@ -188,9 +251,17 @@ mod tests {
     }
 
     #[test]
+    fn equal_racks_get_equal_numbers_of_replicas() {
+        let image = image(&["a", "a", "b", "b", "c", "c"].map(Some));
+        let sets = place(&image, &all(&image), 24, 3, &Ahead::default()).expect("enough brokers");
+        let replicas = count(sets.iter().flatten());
+        assert!(replicas.values().all(|count| *count == 12), "{replicas:?}");
+    }
+
+    #[test]
     fn racks_alternate() {
         let image = image(&[Some("a"), Some("a"), Some("b"), Some("b")]);
-        for set in place(&image, 4, 2, &Ahead::default()).expect("enough brokers") {
+        for set in place(&image, &all(&image), 4, 2, &Ahead::default()).expect("enough brokers") {
             let rack = |b: &BrokerId| image.brokers[b].rack.clone();
             assert_ne!(rack(&set[0]), rack(&set[1]));
         }

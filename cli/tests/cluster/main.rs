@@ -40,6 +40,7 @@ mod move_commands;
 mod open_files;
 mod operator_commands;
 mod peer_tls;
+mod placement;
 mod produce_command;
 mod produce_consume;
 mod protocol;

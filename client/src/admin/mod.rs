@@ -323,8 +323,10 @@ impl Admin {
         Ok(found.into_iter().map(|((t, p), o)| (t, p, o)).collect())
     }
 
+    /// How long a broker may work on a request: less than this client waits, so that the response
+    /// arrives before the request is sent again.
     fn broker_timeout_ms(&self) -> i32 {
-        let limit = self.cluster.config().request_timeout;
+        let limit = self.cluster.config().request_timeout / 10 * 9;
         limit.as_millis().try_into().unwrap_or(i32::MAX)
     }
 

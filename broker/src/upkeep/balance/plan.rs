@@ -1,9 +1,9 @@
 //! Decides which partitions are to move, from what is there: nothing here waits or sends.
 //!
-//! First every replica leaves brokers that are to hold none. Then, if that is asked for, replicas
-//! are spread evenly by count, by bytes, and at last preferred leaders, which moves nothing. A move
-//! takes one replica's place in the order of preference. No move puts two replicas into one rack
-//! that were in two.
+//! First every replica leaves brokers that are to hold none. Then, if that is asked for, each
+//! partition's replicas are spread over the racks, and the brokers are made even: by count, by bytes,
+//! and at last by preferred leaders, which moves nothing. A move takes one replica's place in the
+//! order of preference. Spreading never moves a replica to a rack that has more of its partition.
 
 use super::load::Loads;
 use crate::metadata::{MetadataImage, PartitionMeta, Topic};
@@ -81,6 +81,7 @@ pub fn plan(picture: &Picture<'_>, room: usize) -> Plan {
     };
     // Those that leave go first.
     if picture.spread && planner.moves().is_empty() {
+        planner.spread_racks();
         planner.spread_counts();
         planner.spread_bytes();
         if planner.parts.iter().all(|p| !p.moves) {
@@ -152,7 +153,7 @@ impl<'a> Planner<'a> {
                 continue;
             }
             for gone in going {
-                match self.taker(at, gone) {
+                match self.taker(&self.parts[at], gone) {
                     Some(taker) => self.replace(at, gone, taker),
                     None => stuck += 1,
                 }
@@ -162,11 +163,10 @@ impl<'a> Planner<'a> {
     }
 
     /// The broker with the least on it that can have the replica instead of `gone`.
-    fn taker(&self, at: usize, gone: BrokerId) -> Option<BrokerId> {
-        let part = &self.parts[at];
+    fn taker(&self, part: &Part<'_>, gone: BrokerId) -> Option<BrokerId> {
         let free = self.loads.brokers().filter(|b| self.may_take(part, *b));
         free.min_by_key(|b| {
-            let crowded = !self.keeps_racks(part, gone, *b);
+            let crowded = self.rack_mates(part, gone, *b);
             let load = self.loads.of(*b);
             (crowded, load.replicas, load.bytes, *b)
         })
@@ -177,19 +177,39 @@ impl<'a> Planner<'a> {
         !part.has(broker) && !dropped.is_some_and(|replica| replica.removing)
     }
 
-    /// Whether there are no fewer racks with `to` in the place of `from`.
+    /// How many other replicas share the rack of `to`, if `to` takes the place of `from`.
+    fn rack_mates(&self, part: &Part<'_>, from: BrokerId, to: BrokerId) -> usize {
+        let image = self.picture.image;
+        image.count_in_rack_of(to, &part.target) - image.count_in_rack_of(to, &[from])
+    }
+
+    /// Whether the replicas are spread over racks at least as well with `to` in the place of `from`.
     fn keeps_racks(&self, part: &Part<'_>, from: BrokerId, to: BrokerId) -> bool {
-        let rack = |broker: BrokerId| {
-            let meta = self.picture.image.brokers.get(&broker);
-            meta.and_then(|m| m.rack.as_deref())
-        };
-        let others: BTreeSet<_> = part
-            .target
-            .iter()
-            .filter(|b| **b != from)
-            .map(|b| rack(*b))
-            .collect();
-        others.contains(&rack(from)) || !others.contains(&rack(to))
+        self.rack_mates(part, from, to) <= self.rack_mates(part, from, from)
+    }
+
+    /// Moves one replica of each partition that is not spread over the racks as well as it could be.
+    fn spread_racks(&mut self) {
+        for at in 0..self.parts.len() {
+            if self.room > 0
+                && !self.parts[at].moves
+                && let Some((from, to)) = self.rack_repair(&self.parts[at])
+            {
+                self.replace(at, from, to);
+            }
+        }
+    }
+
+    /// The move from the fullest rack to the emptiest, if that is an improvement. It takes a
+    /// follower rather than the preferred leader, from a busy broker to an idle one.
+    fn rack_repair(&self, part: &Part<'_>) -> Option<(BrokerId, BrokerId)> {
+        let mates = |from: BrokerId| self.rack_mates(part, from, from);
+        let from = part.target.iter().copied().max_by_key(|from| {
+            let follows = part.target.first() != Some(from);
+            (mates(*from), follows, self.loads.of(*from).replicas)
+        })?;
+        let to = self.taker(part, from)?;
+        (self.rack_mates(part, from, to) < mates(from)).then_some((from, to))
     }
 
     fn replace(&mut self, at: usize, from: BrokerId, to: BrokerId) {

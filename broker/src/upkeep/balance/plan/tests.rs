@@ -267,3 +267,37 @@ proptest! {
         }
     }
 }
+
+proptest! {
+    /// Whatever the placement was, spreading ends with each partition in as many racks as possible.
+    #[test]
+    fn spreading_repairs_partitions_that_share_a_rack(
+        racks in proptest::collection::vec(0_usize..4, 2..9),
+        factor in 2_usize..6,
+        orders in proptest::collection::vec(Just((1..9).collect::<Vec<i32>>()).prop_shuffle(), 1..16),
+        room in 1_usize..10,
+    ) {
+        let racks: Vec<_> = racks.iter().map(|rack| Some(["a", "b", "c", "d"][*rack])).collect();
+        let sets: Vec<Vec<BrokerId>> = orders.iter().map(|order| {
+            let existing = order.iter().filter(|id| **id as usize <= racks.len());
+            existing.take(factor).copied().map(BrokerId).collect()
+        }).collect();
+        let mut of = image(&racks, &sets);
+        prop_assert!(plan(&picture(&of, &[], false), room).moves.is_empty(), "not requested");
+        for round in 0.. {
+            let planned = plan(&picture(&of, &[], true), room);
+            if planned.moves.is_empty() {
+                prop_assert!(planned.even);
+                break;
+            }
+            apply(&mut of, &planned.moves);
+            prop_assert!(round < 200, "never ends");
+        }
+        let available = racks.iter().collect::<BTreeSet<_>>().len();
+        for partition in partitions(&of) {
+            let replicas = &partition.replicas;
+            let used: BTreeSet<_> = replicas.iter().map(|b| racks[b.0 as usize - 1]).collect();
+            prop_assert_eq!(used.len(), available.min(replicas.len()), "{:?}", replicas);
+        }
+    }
+}

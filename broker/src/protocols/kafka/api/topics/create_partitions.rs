@@ -3,7 +3,7 @@
 use super::create_topics::AT_ONCE;
 use super::mutation_quota::charge_new;
 use crate::coordinator::topic::is_internal;
-use crate::metadata::changes::{Refused, create_partitions};
+use crate::metadata::changes::{Refused, create_partitions, leader_wait_limit};
 use crate::metadata::placement::Ahead;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::repeated::take_repeated;
@@ -37,10 +37,7 @@ pub async fn handle(
 ) -> CreatePartitionsResponse {
     let repeated = take_repeated(&mut request.topics, |t| t.name.clone());
     let refuses = version >= FIRST_WITH_QUOTA_ERROR;
-    let how = (
-        request.validate_only,
-        Duration::from_millis(request.timeout_ms.clamp(0, 60_000) as u64),
-    );
+    let how = (request.validate_only, leader_wait_limit(request.timeout_ms));
     let mut results = Vec::with_capacity(request.topics.len() + repeated.len());
     for some in request.topics.chunks(AT_ONCE) {
         let ahead = Ahead::default();

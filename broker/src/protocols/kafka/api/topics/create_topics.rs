@@ -6,7 +6,8 @@ use crate::config::table::TOPIC;
 use crate::config::topic::{TopicSource, effective};
 use crate::metadata::Topic;
 use crate::metadata::changes::{
-    NewTopic, Refused, begin_topic, judged_by_current, plan_topic, wait_for_leaders,
+    NewTopic, Refused, begin_topic, judged_by_current, leader_wait_limit, plan_topic,
+    wait_for_leaders,
 };
 use crate::metadata::placement::Ahead;
 use crate::protocols::kafka::api::context::RequestContext;
@@ -24,13 +25,10 @@ use kafka_protocol::messages::create_topics_response::{
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 use tidelog_replication::BrokerId;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-/// Longest a creation waits for leaders, whatever the client asks for.
-const WAIT_MAX_MS: i32 = 60_000;
 /// Topics that are proposed without waiting for one another.
 pub const AT_ONCE: usize = 100;
 /// First version whose clients know THROTTLING_QUOTA_EXCEEDED (KIP-599).
@@ -58,7 +56,7 @@ pub async fn handle(
     mut request: CreateTopicsRequest,
     version: i16,
 ) -> CreateTopicsResponse {
-    let limit = Duration::from_millis(request.timeout_ms.clamp(0, WAIT_MAX_MS) as u64);
+    let limit = leader_wait_limit(request.timeout_ms);
     let refuse = |asked: &CreatableTopic, refused: Refused| {
         CreatableTopicResult::default()
             .with_name(asked.name.clone())

@@ -1,0 +1,46 @@
+//! Placement while a broker is dead.
+
+use anyhow::{Result, ensure};
+use std::time::Duration;
+use tidelog_client::{Admin, NewTopic};
+use tidelog_tests::client_suite::ground::client;
+use tidelog_tests::{BrokerId, Cluster, topics, wait};
+
+use super::RECOVERY_LIMIT;
+
+/// Kills a broker and waits until no other broker lists it.
+async fn kill(cluster: &mut Cluster, dead: BrokerId) -> Result<()> {
+    cluster.broker_mut(dead).kill()?;
+    for broker in cluster.brokers.iter().filter(|b| b.is_started()) {
+        wait::until("the broker is known to be dead", RECOVERY_LIMIT, async || {
+            let metadata = topics::metadata(cluster, broker.id, "none").await?;
+            let listed = |id: i32| metadata.brokers.iter().any(|b| b.node_id.0 == id);
+            Ok((!listed(dead) && listed(metadata.controller_id.0)).then_some(()))
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_partitions_avoid_a_dead_broker() -> Result<()> {
+    let mut cluster = Cluster::start().await?;
+    kill(&mut cluster, 3).await?;
+    cluster.command(&["topic", "create", "one", "-p", "3", "-r", "1"])?;
+    cluster.command(&["topic", "alter", "one", "--partitions", "6"])?;
+    let config = client(&cluster.bootstrap()).with_request_timeout(Duration::from_secs(5));
+    let admin = Admin::new(config).await?;
+    let one = admin.describe_topic("one").await?;
+    let on_living = one.partitions.iter().all(|p| p.replicas != [3]);
+    ensure!(on_living, "{one:?}");
+
+    // A partition that is assigned to the dead broker gets no leader. The broker must still respond
+    // before the client retries, or the client is told that its own topic exists already.
+    let assigned = NewTopic {
+        name: "assigned".to_owned(),
+        assignments: vec![vec![3]],
+        ..NewTopic::default()
+    };
+    admin.create_topic(&assigned, false).await?;
+    Ok(())
+}
