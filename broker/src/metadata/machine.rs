@@ -213,7 +213,10 @@ fn unregister_broker(image: &mut MetadataImage, command: &UnregisterBroker) -> R
     if held > 0 {
         return refused(
             Refusal::BrokerInUse,
-            format!("broker {id} still has replicas of {held} partitions; move them first"),
+            format!(
+                "broker {id} still has replicas of {held} partitions; move them first with \
+                 `tidelog broker decommission {id}`, which also works while the broker is down"
+            ),
         );
     }
     image.brokers.remove(&id);

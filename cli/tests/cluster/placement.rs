@@ -1,10 +1,10 @@
-//! Placement while a broker is dead.
+//! Placement and decommissioning while a broker is dead.
 
 use anyhow::{Result, ensure};
 use std::time::Duration;
 use tidelog_client::{Admin, NewTopic};
 use tidelog_tests::client_suite::ground::client;
-use tidelog_tests::{BrokerId, Cluster, topics, wait};
+use tidelog_tests::{BrokerId, Cluster, ClusterOptions, topics, wait};
 
 use super::RECOVERY_LIMIT;
 
@@ -12,11 +12,15 @@ use super::RECOVERY_LIMIT;
 async fn kill(cluster: &mut Cluster, dead: BrokerId) -> Result<()> {
     cluster.broker_mut(dead).kill()?;
     for broker in cluster.brokers.iter().filter(|b| b.is_started()) {
-        wait::until("the broker is known to be dead", RECOVERY_LIMIT, async || {
-            let metadata = topics::metadata(cluster, broker.id, "none").await?;
-            let listed = |id: i32| metadata.brokers.iter().any(|b| b.node_id.0 == id);
-            Ok((!listed(dead) && listed(metadata.controller_id.0)).then_some(()))
-        })
+        wait::until(
+            "the broker is known to be dead",
+            RECOVERY_LIMIT,
+            async || {
+                let metadata = topics::metadata(cluster, broker.id, "none").await?;
+                let listed = |id: i32| metadata.brokers.iter().any(|b| b.node_id.0 == id);
+                Ok((!listed(dead) && listed(metadata.controller_id.0)).then_some(()))
+            },
+        )
         .await?;
     }
     Ok(())
@@ -42,5 +46,32 @@ async fn new_partitions_avoid_a_dead_broker() -> Result<()> {
         ..NewTopic::default()
     };
     admin.create_topic(&assigned, false).await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dead_broker_can_be_decommissioned() -> Result<()> {
+    let options = ClusterOptions {
+        brokers: 4,
+        ..ClusterOptions::default()
+    };
+    let mut cluster = Cluster::start_with(options).await?;
+    topics::create(&cluster, "replicated", 4, 3).await?;
+    topics::create(&cluster, "single", 4, 1).await?;
+    kill(&mut cluster, 4).await?;
+    let unknown = cluster.refused(&["broker", "decommission", "9"])?;
+    ensure!(unknown.contains("not registered"), "{unknown}");
+    let stuck = cluster.refused(&["broker", "decommission", "4"])?;
+    ensure!(stuck.contains("single-"), "{stuck}");
+    cluster.command(&["topic", "delete", "single"])?;
+    for broker in 1..=3 {
+        wait::until("the topic is deleted", RECOVERY_LIMIT, async || {
+            let metadata = topics::metadata(&cluster, broker, "single").await?;
+            Ok(metadata.topics[0].partitions.is_empty().then_some(()))
+        })
+        .await?;
+    }
+    cluster.command(&["broker", "decommission", "4", "--wait", "60"])?;
+    cluster.command(&["broker", "unregister", "4"])?;
     Ok(())
 }

@@ -270,7 +270,8 @@ impl Admin {
         }
     }
 
-    /// Changes settings of a topic or broker, all or none.
+    /// Changes settings of a topic or broker, all or none. Settings of a broker that is down are
+    /// changed through the controller, which Tidelog allows.
     ///
     /// # Errors
     /// What the broker says against it.
@@ -299,9 +300,13 @@ impl Admin {
             .with_resources(vec![resource])
             .with_validate_only(validate_only);
         let mut retry = self.cluster.retry("alter the settings");
+        let mut is_down = false;
         loop {
             let attempt = async {
-                let connection = self.broker_for(of).await?;
+                let connection = match is_down {
+                    true => self.cluster.controller().await?,
+                    false => self.broker_for(of).await?,
+                };
                 let deadline = retry.deadline();
                 let response = self.cluster.send(&connection, &request, deadline).await?;
                 let result = response.responses.first();
@@ -318,6 +323,9 @@ impl Admin {
             }
             retry.pause(error).await?;
             self.look_again().await;
+            if let ConfigResource::Broker(id) = of {
+                is_down = !self.cluster.metadata().brokers.contains_key(id);
+            }
         }
     }
 

@@ -1,6 +1,5 @@
 //! `tidelog broker decommission`: everything a broker holds moves to the others.
 
-use super::check_listed;
 use super::maintenance::is_on;
 use crate::amounts;
 use anyhow::{Result, bail};
@@ -70,11 +69,13 @@ const LOOKS: usize = 3;
 /// Whether the others can take everything; nothing is checked of a broker that is being emptied
 /// already.
 async fn check(admin: &Admin, id: i32) -> Result<()> {
-    check_listed(admin, id).await?;
-    if leaves(admin, id).await {
+    let brokers = admin.describe_cluster().await?.brokers;
+    let living: Vec<i32> = brokers.iter().map(|broker| broker.id).collect();
+    if !living.contains(&id) {
+        check_majorities(admin, id, &living).await?;
+    } else if leaves(admin, id).await {
         return Ok(());
     }
-    let brokers = admin.describe_cluster().await?.brokers;
     let others = brokers.iter().filter(|b| b.id != id);
     let leaving = join_all(others.map(|broker| leaves(admin, broker.id))).await;
     let staying = leaving.into_iter().filter(|leaves| !leaves).count();
@@ -89,6 +90,26 @@ async fn check(admin: &Admin, id: i32) -> Result<()> {
     bail!(
         "topic {topic} has {most} replicas, and without broker {id} only {staying} brokers stay; add a broker first"
     )
+}
+
+/// The replicas of a dead broker are copied from their leaders, so each partition needs a majority.
+async fn check_majorities(admin: &Admin, id: i32, living: &[i32]) -> Result<()> {
+    for topic in admin.list_topics().await? {
+        for partition in &topic.partitions {
+            let replicas = &partition.replicas;
+            let up = replicas.iter().filter(|r| living.contains(r)).count();
+            if replicas.contains(&id) && partition.leader.is_none() && up * 2 <= replicas.len() {
+                bail!(
+                    "broker {id} is down, and {}-{} cannot move with {up} of its {} replicas up; \
+                     start the broker, or delete the topic",
+                    topic.name,
+                    partition.index,
+                    replicas.len()
+                );
+            }
+        }
+    }
+    Ok(())
 }
 
 /// A topic on broker `id` with more replicas than brokers stay, and how many.
@@ -133,8 +154,12 @@ async fn held(admin: &Admin, id: i32) -> Result<Held> {
     let topics = admin.list_topics().await?;
     let partitions = topics.iter().flat_map(|topic| &topic.partitions);
     let partitions = partitions.filter(|p| p.replicas.contains(&id)).count();
-    let asked = tokio::time::timeout(ASK_LIMIT, admin.describe_log_dirs(id)).await;
-    let on_disk = asked.ok().and_then(Result::ok);
+    let brokers = admin.describe_cluster().await?.brokers;
+    let mut on_disk = None;
+    if brokers.iter().any(|broker| broker.id == id) {
+        let asked = tokio::time::timeout(ASK_LIMIT, admin.describe_log_dirs(id)).await;
+        on_disk = asked.ok().and_then(Result::ok);
+    }
     let bytes = on_disk.map(|all| all.iter().map(|r| r.bytes.unsigned_abs()).sum());
     Ok(Held { partitions, bytes })
 }
