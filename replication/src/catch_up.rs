@@ -176,7 +176,7 @@ pub(crate) async fn with_room<T: Send + 'static>(
             .await
             .map_err(io::Error::other)?
         {
-            Err(StorageError::DiskFull { path }) if goes_on() => {
+            Err(StorageError::DiskFull { path, .. }) if goes_on() => {
                 if !std::mem::replace(&mut waiting, true) {
                     tracing::warn!(
                         group = group.0,
@@ -375,6 +375,7 @@ mod tests {
         move || match tried.fetch_add(1, Ordering::AcqRel) {
             before @ 0..3 => Err(StorageError::DiskFull {
                 path: PathBuf::from(before.to_string()),
+                cause: tidelog_storage::error::Shortage::DiskSpace,
             }),
             before => Ok(before),
         }

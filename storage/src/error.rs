@@ -12,8 +12,8 @@ pub enum StorageError {
     Io { path: PathBuf, source: io::Error },
     /// The disk has no room, or the process too many open files; nothing visible was written, and the
     /// same call may be made again.
-    #[error("{}: no space left on the disk, or too many open files", path.display())]
-    DiskFull { path: PathBuf },
+    #[error("{}: {cause}", path.display())]
+    DiskFull { path: PathBuf, cause: Shortage },
     /// `offset` is not within `[start, end)`.
     #[error("offset {offset} is outside of [{start}, {end})")]
     OffsetOutOfRange {
@@ -36,25 +36,40 @@ pub enum StorageError {
     Closed { path: PathBuf },
 }
 
+/// The resource that has run out.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum Shortage {
+    #[error("no space left on the disk")]
+    DiskSpace,
+    #[error("too many open files")]
+    OpenFiles,
+}
+
+impl Shortage {
+    /// `None` for an error with another cause.
+    pub(crate) fn of(error: &io::Error) -> Option<Shortage> {
+        /// `ENFILE` and `EMFILE`.
+        const TOO_MANY_FILES: [Option<i32>; 2] = [Some(23), Some(24)];
+        if error.kind() == io::ErrorKind::StorageFull {
+            return Some(Shortage::DiskSpace);
+        }
+        let is_of_files = TOO_MANY_FILES.contains(&error.raw_os_error());
+        is_of_files.then_some(Shortage::OpenFiles)
+    }
+}
+
 /// Whether something failed only as the disk is full, or too many files are open: it may work later.
 pub(crate) fn is_for_want_of_room(error: &io::Error) -> bool {
-    /// `ENFILE` and `EMFILE`.
-    const TOO_MANY_FILES: [Option<i32>; 2] = [Some(23), Some(24)];
-    error.kind() == io::ErrorKind::StorageFull || TOO_MANY_FILES.contains(&error.raw_os_error())
+    Shortage::of(error).is_some()
 }
 
 impl StorageError {
     /// An I/O error with its path; what ends by itself becomes [`StorageError::DiskFull`].
     pub fn from_io(path: &Path, source: io::Error) -> StorageError {
-        if is_for_want_of_room(&source) {
-            StorageError::DiskFull {
-                path: path.to_owned(),
-            }
-        } else {
-            StorageError::Io {
-                path: path.to_owned(),
-                source,
-            }
+        let path = path.to_owned();
+        match Shortage::of(&source) {
+            Some(cause) => StorageError::DiskFull { path, cause },
+            None => StorageError::Io { path, source },
         }
     }
 
@@ -87,5 +102,14 @@ mod tests {
             let error = io::Error::from_raw_os_error(code);
             assert_eq!(is_for_want_of_room(&error), expected, "{error}");
         }
+    }
+
+    #[test]
+    fn the_message_names_one_cause() {
+        let message = |code| {
+            StorageError::from_io(Path::new("d"), io::Error::from_raw_os_error(code)).to_string()
+        };
+        assert_eq!(message(28), "d: no space left on the disk");
+        assert_eq!(message(24), "d: too many open files");
     }
 }

@@ -5,6 +5,7 @@ use std::error::Error;
 use std::io::{self, ErrorKind};
 use tidelog_broker::StartError;
 use tidelog_replication::ReplicationError;
+use tidelog_storage::error::{Shortage, StorageError};
 
 /// The cause, once, and the remedy where it is known.
 pub fn explained(error: &StartError) -> anyhow::Error {
@@ -16,6 +17,16 @@ pub fn explained(error: &StartError) -> anyhow::Error {
         } => (*setting, address, cause),
         StartError::Replication(ReplicationError::Listen { address, source }) => {
             ("peer.listener", address, source)
+        }
+        StartError::Replication(ReplicationError::Storage(StorageError::DiskFull {
+            cause,
+            ..
+        })) => {
+            let remedy = match cause {
+                Shortage::DiskSpace => "free space outside data.dir, or enlarge the disk",
+                Shortage::OpenFiles => "raise the limit (ulimit -n, or LimitNOFILE for systemd)",
+            };
+            return anyhow!("{error}: {remedy}");
         }
         // Their texts have the cause in them, so it must not follow once more as the error's
         // source.

@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use tidelog_jepsen::{History, Kind};
+use tidelog_tests::broker::http_get;
 use tidelog_tests::load::{Load, key_of};
 use tidelog_tests::produce::{batch, produce};
 use tidelog_tests::small_disk::SmallDisk;
@@ -307,4 +308,48 @@ async fn a_deleted_topic_makes_room_on_a_full_disk() -> Result<()> {
     topics::delete(&small.cluster, 1, deleted).await?;
     writes_resume(&load, [0]).await?;
     small.judge(kept, 1, load).await
+}
+
+/// The remedies for a full disk need a running broker, so it must start with less free space than
+/// a journal file takes, and with none at all.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_restarts_on_a_full_disk() -> Result<()> {
+    let Some(disk) = SmallDisk::mount(96)? else {
+        eprintln!("SKIPPED: this test mounts a small disk, which this user may not");
+        return Ok(());
+    };
+    let setting = |name: &str, value: &str| (name.to_owned(), value.to_owned());
+    let mut cluster = Cluster::start_with(ClusterOptions {
+        brokers: 1,
+        data_dirs: vec![(1, disk.data_dir())],
+        settings: vec![
+            setting("journal.file.bytes", "16777216"),
+            setting("disk.reserve.bytes", "16777216"),
+        ],
+        ..ClusterOptions::default()
+    })
+    .await?;
+    let at = cluster.broker(1).kafka;
+    let mut history = History::default();
+    topics::create(&cluster, "kept", 1, 1).await?;
+    topics::create(&cluster, "deleted", 1, 1).await?;
+    bulk::write(at, "kept", 0, 1 << 20, 0, &mut history).await?;
+    bulk::write(at, "deleted", 0, 20 << 20, 0, &mut History::default()).await?;
+
+    cluster.broker_mut(1).stop().await?;
+    disk.fill_but(12 << 20)?;
+    cluster.restart(1).await?;
+    cluster.broker_mut(1).kill()?;
+    disk.fill()?;
+    cluster.restart(1).await?;
+
+    topics::delete(&cluster, 1, "deleted").await?;
+    wait::until("free space", RECOVERY_LIMIT, async || {
+        let (_, readiness) = http_get(cluster.broker(1).http, "/readyz").await?;
+        Ok((!readiness.contains("nearly full")).then_some(()))
+    })
+    .await?;
+    bulk::write(at, "kept", 0, 1 << 20, 1, &mut history).await?;
+    judge(&cluster, "kept", 1, history).await?;
+    Ok(())
 }

@@ -5,7 +5,7 @@ use super::recovery::{Position, SUFFIX};
 use super::{Checkpointer, FILES_APART_MAX, Journal, JournalConfig, Rolled};
 use crate::blocks;
 use crate::defect::Defect;
-use crate::error::StorageError;
+use crate::error::{Shortage, StorageError};
 use parking_lot::Mutex;
 use rustix::fs::{FallocateFlags, OFlags};
 use std::fs::{File, OpenOptions};
@@ -16,6 +16,8 @@ use std::time::Instant;
 
 /// Recycled files kept for reuse: what a checkpoint gives up.
 const SPARES_MAX: usize = FILES_APART_MAX as usize;
+/// Size of the smallest file.
+const FILE_BYTES_MIN: u64 = 16 * BLOCK as u64;
 const ZEROS: usize = 256 * 1024;
 /// Pause between two writes of so many zeros, in times that one took: whoever waits for the journal
 /// waits for the same disk.
@@ -65,6 +67,8 @@ struct State {
     spares: Vec<PathBuf>,
     next_sequence: u64,
     next_spare: u64,
+    /// The disk had no space for a whole file at the start, and has not had it since.
+    is_short_of_space: bool,
 }
 
 /// All files of the journal.
@@ -80,13 +84,15 @@ pub struct FileSet {
 }
 
 impl FileSet {
+    /// Creates the first file. `needed` is the size of the records that the start itself writes.
     pub fn open(
         config: &JournalConfig,
         position: &Position,
+        needed: u64,
     ) -> Result<(FileSet, ActiveFile), StorageError> {
         let set = FileSet {
             dir: config.dir.clone(),
-            file_bytes: config.file_bytes.max(16 * BLOCK as u64),
+            file_bytes: config.file_bytes.max(FILE_BYTES_MIN),
             direct_io: config.direct_io,
             making: Mutex::default(),
             state: Mutex::new(State {
@@ -97,13 +103,51 @@ impl FileSet {
         };
         set.adopt_spares()?;
         let active = set
-            .create(0)
+            .create_first(position, needed)
             .map_err(|e| StorageError::from_io(&set.dir, e))?;
         set.state
             .lock()
             .used
             .push((active.sequence, active.path.clone()));
         Ok((set, active))
+    }
+
+    /// A broker must start on a full disk, because retention and deletions free space only while it
+    /// runs. The older files give back their unused ends, and the new one may be smaller than usual.
+    fn create_first(&self, position: &Position, needed: u64) -> io::Result<ActiveFile> {
+        match self.create(0) {
+            Err(error) if Shortage::of(&error) == Some(Shortage::DiskSpace) => {}
+            created => return created,
+        }
+        for (path, used_bytes) in &position.used_bytes {
+            let file = OpenOptions::new().write(true).open(path)?;
+            if file.metadata()?.len() > *used_bytes {
+                file.set_len(*used_bytes)?;
+                file.sync_all()?;
+            }
+        }
+        let file = self.create_small(needed)?;
+        self.state.lock().is_short_of_space = true;
+        tracing::warn!(
+            "the disk is nearly full: starting with a journal file of {} bytes",
+            file.bytes
+        );
+        Ok(file)
+    }
+
+    /// Whether the journal had to start with a small file, and has not had a whole one since.
+    pub fn is_short_of_space(&self) -> bool {
+        self.state.lock().is_short_of_space
+    }
+
+    /// A file that takes half of the free space, leaving the rest to segments, or more if `needed`
+    /// bytes would not fit before the quarter that is reserved for checkpoints.
+    fn create_small(&self, needed: u64) -> io::Result<ActiveFile> {
+        let disk = rustix::fs::statvfs(&self.dir)?;
+        let half = (disk.f_bavail * disk.f_frsize / 2).min(self.file_bytes);
+        let least = (needed + 4 * BLOCK as u64) * 3 / 2;
+        let bytes = half.max(least).max(FILE_BYTES_MIN);
+        self.create_of(bytes.next_multiple_of(BLOCK as u64))
     }
 
     fn adopt_spares(&self) -> Result<(), StorageError> {
@@ -157,7 +201,7 @@ impl FileSet {
                     // It keeps its place in the sequence, empty.
                     self.state.lock().used.push((small.sequence, small.path));
                 }
-                self.create(needed)?
+                self.create_or_small(needed)?
             }
         };
         self.state
@@ -165,6 +209,20 @@ impl FileSet {
             .used
             .push((next.sequence, next.path.clone()));
         Ok(next)
+    }
+
+    /// After a start with a small file there may be no file to recycle, so small ones follow until a
+    /// whole one fits. Otherwise the writer waits: it must not take the last space from segments.
+    fn create_or_small(&self, needed: u64) -> io::Result<ActiveFile> {
+        match self.create(needed) {
+            Err(error)
+                if Shortage::of(&error) == Some(Shortage::DiskSpace)
+                    && self.is_short_of_space() =>
+            {
+                self.create_small(needed)
+            }
+            created => created,
+        }
     }
 
     /// Whether there is a file to go on with.
@@ -207,6 +265,12 @@ impl FileSet {
         let bytes = self
             .file_bytes
             .max((needed + BLOCK as u64).next_multiple_of(BLOCK as u64));
+        let file = self.create_of(bytes)?;
+        self.state.lock().is_short_of_space = false;
+        Ok(file)
+    }
+
+    fn create_of(&self, bytes: u64) -> io::Result<ActiveFile> {
         let (sequence, spare) = {
             let mut state = self.state.lock();
             let sequence = state.next_sequence;
@@ -384,7 +448,8 @@ pub fn look_after(journal: &Journal, checkpointer: &dyn Checkpointer, asked: &Ro
     // What is queued is not applied yet, and part of it, some of which is written already, goes
     // into the checkpoints.
     let bytes_apart = checkpointer.bytes_apart().max(4 * journal.queued_bytes());
-    let mut due = asked.due && shared.files.pays(bytes_apart);
+    let frees_space = shared.files.is_short_of_space() && shared.files.full() > 0;
+    let mut due = asked.due && (frees_space || shared.files.pays(bytes_apart));
     if asked.prepare
         && let Err(error) = prepare_next(journal)
     {

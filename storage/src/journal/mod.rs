@@ -26,7 +26,7 @@ pub use recovery::{JournalDamage, Recovered, RecoveredGroup, read_journal_bytes}
 pub use turns::Turns;
 
 use crate::batch::{LENGTH_PREFIX_BYTES, UNCHECKED_BYTES};
-use crate::error::StorageError;
+use crate::error::{Shortage, StorageError};
 use crate::ids::GroupId;
 use bytes::Bytes;
 use files::FileSet;
@@ -404,7 +404,9 @@ impl Journal {
     /// checkpointer must know every recovered group by now.
     pub fn start_checkpoints(&self, checkpointer: Arc<dyn Checkpointer>) {
         // Each start begins a new file: give up those that many short runs have left.
-        self.shared.rolled.lock().due |= self.shared.files.count() > FILES_TO_REPLAY;
+        let files = &self.shared.files;
+        let due = files.count() > FILES_TO_REPLAY || files.is_short_of_space();
+        self.shared.rolled.lock().due |= due;
         if let Some(turns) = &self.turns {
             turns.set_checkpointer(&checkpointer);
             return;
@@ -501,7 +503,9 @@ impl Journal {
 fn open(config: JournalConfig) -> Result<(Arc<Shared>, Writer, Recovered), StorageError> {
     std::fs::create_dir_all(&config.dir).map_err(|e| StorageError::io(&config.dir, e))?;
     let (recovered, position) = recovery::recover(&config.dir)?;
-    let (files, active) = FileSet::open(&config, &position)?;
+    let submissions = entries_in_segments(&recovered);
+    let needed = submissions.iter().map(|s| s.bytes as u64).sum();
+    let (files, active) = FileSet::open(&config, &position, needed)?;
     let shared = Arc::new(Shared {
         config,
         queue: Mutex::default(),
@@ -513,8 +517,18 @@ fn open(config: JournalConfig) -> Result<(Arc<Shared>, Writer, Recovered), Stora
         rolled_changed: Condvar::new(),
     });
     let mut writer = Writer::new(shared.clone(), active, position.next_batch);
-    bring_home(&shared, &mut writer, &recovered)?;
+    bring_home(&shared, &mut writer, submissions)?;
     Ok((shared, writer, recovered))
+}
+
+/// The state of each group with entries whose bodies were found in segments.
+fn entries_in_segments(recovered: &Recovered) -> Vec<Submission> {
+    if recovered.damage.is_some() {
+        return Vec::new();
+    }
+    let records = |group: &GroupId| Some(recovered.groups.get(group)?.records(*group));
+    let records = recovered.elsewhere.iter().filter_map(records);
+    records.map(|r| Submission::new(r, None)).collect()
 }
 
 /// Writes entries whose bodies were found in segments into the journal: opening the partitions cuts
@@ -522,14 +536,11 @@ fn open(config: JournalConfig) -> Result<(Arc<Shared>, Writer, Recovered), Stora
 fn bring_home(
     shared: &Shared,
     writer: &mut Writer,
-    recovered: &Recovered,
+    mut submissions: Vec<Submission>,
 ) -> Result<(), StorageError> {
-    if recovered.damage.is_some() || recovered.elsewhere.is_empty() {
+    if submissions.is_empty() {
         return Ok(());
     }
-    let records = |group: &GroupId| Some(recovered.groups.get(group)?.records(*group));
-    let records = recovered.elsewhere.iter().filter_map(records);
-    let mut submissions: Vec<Submission> = records.map(|r| Submission::new(r, None)).collect();
     {
         let mut queue = shared.queue.lock();
         queue.bytes = submissions.iter().map(|s| s.bytes as u64).sum();
@@ -538,6 +549,7 @@ fn bring_home(
     if !writer.write_all(&mut submissions) {
         return Err(StorageError::DiskFull {
             path: shared.config.dir.clone(),
+            cause: Shortage::DiskSpace,
         });
     }
     shared.queue.lock().ends_when_full = false;

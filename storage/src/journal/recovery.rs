@@ -90,6 +90,9 @@ pub struct Position {
     pub next_batch: u64,
     /// Files that hold records, oldest first.
     pub files: Vec<(u64, PathBuf)>,
+    /// The length to which each file can be truncated without losing a batch. Empty if the journal
+    /// is corrupt, so that the evidence is kept.
+    pub used_bytes: Vec<(PathBuf, u64)>,
 }
 
 /// A start goes on with batch numbers this much higher, so that a missing batch shows as a gap of
@@ -173,6 +176,7 @@ pub fn replay(dir: &Path) -> Result<Replayed, StorageError> {
         next_file: 1,
         next_batch: 1,
         files: Vec::new(),
+        used_bytes: Vec::new(),
     };
     // Places from which on a file is unreadable, with no valid batch after any of them so far.
     let mut broken: Vec<JournalDamage> = Vec::new();
@@ -210,12 +214,16 @@ pub fn replay(dir: &Path) -> Result<Replayed, StorageError> {
                 reason: "a batch is unreadable, a later file has valid ones".to_owned(),
             });
         }
+        if scan.used_bytes > 0 {
+            position.used_bytes.push((path.clone(), scan.used_bytes));
+        }
         position.files.push((sequence, path));
     }
     replay.end();
     position.next_batch = replay.last_batch + RESTART_GAP;
     if replay.damage.is_some() {
         broken.clear();
+        position.used_bytes.clear();
     }
     Ok(Replayed {
         recovered: Recovered {
@@ -272,6 +280,8 @@ pub fn read_journal_bytes(bytes: &[u8]) -> Recovered {
 #[derive(Default)]
 struct Scan {
     batches: u64,
+    /// End of the last valid batch, or of the header; 0 if the header is unreadable.
+    used_bytes: u64,
     /// First block after the last valid batch, when it holds something unreadable.
     broken_at: Option<u64>,
     found_after_break: bool,
@@ -323,6 +333,7 @@ fn scan(source: Source<'_>, last_batch: u64, replay: &mut Replay, look_only: boo
         }
         at += blocks(BATCH_HEADER + payload.len());
     }
+    result.used_bytes = at as u64;
     if at < bytes.len() {
         // The rest is what a recycled file held before, or zeros, or a torn batch.
         result.found_after_break = later_batch(bytes, at, Some(key), last);

@@ -110,3 +110,32 @@ fn closing_on_a_full_disk_ends_and_keeps_what_is_durable() {
         assert!(entries.len() < 100);
     }
 }
+
+#[test]
+fn a_start_without_space_for_a_whole_file_uses_a_smaller_one() {
+    const FILE: usize = 1024 * 1024;
+    for free in [FILE * 3 / 4, 0] {
+        let Some(disk) = SmallDisk::new(2 * FILE) else {
+            return;
+        };
+        let dir = disk.path().join("journal");
+        let config = JournalConfig {
+            file_bytes: FILE as u64,
+            ..config(&dir)
+        };
+        // Every start creates a file, so repeated starts must work as well.
+        for start in 0..3 {
+            let (journal, recovered) = Journal::open(config.clone()).expect("the journal opens");
+            if start == 0 {
+                std::fs::write(disk.path().join("ballast"), vec![1; FILE - free]).expect("ballast");
+            }
+            assert_eq!(recovered.damage, None);
+            let entries = recovered.groups.get(&GroupId(1)).map(|g| g.entries.len());
+            assert_eq!(entries.unwrap_or(0) as u64, start * 50);
+            for index in start * 50..(start + 1) * 50 {
+                write(&journal, vec![entry(1, index, vec![7; 3500])]);
+            }
+            journal.close();
+        }
+    }
+}
