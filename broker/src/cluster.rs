@@ -3,6 +3,7 @@
 
 use crate::config::{BrokerConfig, LiveSettings, Settings};
 use crate::data_dir::DataDir;
+use crate::health::catch_up::StartupCatchUp;
 use crate::metadata::MetadataImage;
 use arc_swap::ArcSwap;
 use std::path::Path;
@@ -24,6 +25,7 @@ pub struct Cluster {
     /// Metadata index up to which this broker's replicas are open; 0 before the first time.
     pub opened_index: AtomicU64,
     pub(crate) registered: watch::Sender<bool>,
+    pub(crate) catch_up: StartupCatchUp,
     pub(crate) data_dir: Arc<DataDir>,
 }
 

@@ -1,7 +1,8 @@
 //! Whether this broker serves clients and, if not, why: in words that an operator can act on.
 //!
 //! A broker that is not ready is taken out of service by Kubernetes and the like, and their rolling
-//! updates wait for it. So a *reason* is only what keeps this broker from serving. What it would
+//! updates wait for it. So a *reason* is only what keeps this broker from serving, or makes it
+//! unsafe to stop the next one: replicas that have not caught up since the start. What it would
 //! not help to take a broker away for is a *note*: partitions that others have to mend, and a full
 //! disk, from which consumers still read and for which an update may bring the remedy.
 //!
@@ -9,6 +10,7 @@
 //! process has ended is missed at once, a silent one after `peer.suspicion.timeout.ms`. A leader
 //! alone would not do, as one that has lost its majority goes on taking itself for the leader.
 
+pub(crate) mod catch_up;
 mod partitions;
 
 pub use partitions::Partitions;
@@ -60,6 +62,15 @@ impl Health {
         }
         let partitions = Partitions::of(cluster, &image);
         let mut notes: Vec<String> = full_disk(cluster).into_iter().collect();
+        let pending = cluster.catch_up.pending(cluster).unwrap_or_default();
+        if !pending.is_empty() {
+            let line = format!("replicas are catching up: {}", listed(&pending));
+            // On a full disk they cannot, and the remedy may need this broker in service.
+            match cluster.node.disk_has_room() {
+                true => reasons.push(line),
+                false => notes.push(line),
+            }
+        }
         notes.extend(partitions.notes());
         Health {
             reasons,

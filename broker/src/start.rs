@@ -12,6 +12,7 @@ use crate::coordinator::transaction::{TransactionConfig, TransactionShard, marke
 use crate::data_dir::DataDir;
 use crate::figures::{self, Figures};
 use crate::front_end::FrontEnd;
+use crate::health::catch_up;
 use crate::http;
 use crate::listeners::accept;
 use crate::listeners::admission::Limits;
@@ -128,6 +129,7 @@ impl RunningBroker {
             node,
             metadata: metadata.clone(),
             opened_index: AtomicU64::new(0),
+            catch_up: catch_up::StartupCatchUp::default(),
             registered: watch::Sender::new(false),
             data_dir,
         });
@@ -194,6 +196,7 @@ impl RunningBroker {
             stopped.clone(),
         ));
         tokio::spawn(balance::run(cluster.clone(), stopped.clone()));
+        tokio::spawn(catch_up::run(cluster.clone(), stopped.clone()));
         tokio::spawn(retention::run(cluster.clone(), stopped.clone()));
         tokio::spawn(producer_expiry::run(cluster.clone(), stopped.clone()));
         tokio::spawn(token_expiry::run(cluster.clone(), stopped.clone()));

@@ -38,7 +38,7 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $value }} partitions have a replica on a dead broker"
+          summary: "{{ $value }} partitions have a replica that is not in sync"
           description: >-
             They work, and stand one failure less. Bring the broker back, or take it out of the
             cluster, so that others take its replicas.

@@ -37,7 +37,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: tidelog}
             exp_annotations:
-              summary: 12 partitions have a replica on a dead broker
+              summary: 12 partitions have a replica that is not in sync
               description: >-
                 They work, and stand one failure less. Bring the broker back, or take it out of the
                 cluster, so that others take its replicas.

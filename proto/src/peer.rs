@@ -278,7 +278,7 @@ pub struct Leaders {
     #[prost(bool, tag = "2")]
     pub whole: bool,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Leader {
     #[prost(uint64, tag = "1")]
     pub group: u64,
@@ -286,6 +286,9 @@ pub struct Leader {
     pub leader: i32,
     #[prost(int32, tag = "3")]
     pub epoch: i32,
+    /// The replicas that are caught up, with the leader. Empty if not known; older builds never set it.
+    #[prost(int32, repeated, tag = "4")]
+    pub in_sync: ::prost::alloc::vec::Vec<i32>,
 }
 /// `versioned`: of a later metadata.version than the first.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -191,6 +191,7 @@ impl Group {
     pub(crate) fn set_replicas(&self, replicas: &[BrokerId]) {
         if self.replicas()[..] != *replicas {
             *self.replicas.write() = replicas.into();
+            self.context.leaders.in_sync_checks.add(self.id);
         }
     }
 
@@ -314,18 +315,6 @@ impl Group {
             let others = raft.followers().iter().map(|f| (f.id, f.matched));
             let index = |(id, end): (BrokerId, u64)| (id, end.saturating_sub(1));
             Some(others.chain([own]).map(index).collect())
-        })
-    }
-
-    /// Those of `replicas` that are known to lack no more than `entries` of the leader's log, when
-    /// this is the leader; elsewhere all.
-    pub fn near(&self, replicas: &[BrokerId], entries: u64) -> Vec<BrokerId> {
-        self.look(|raft| {
-            let is_near = |replica: &&BrokerId| {
-                let known = raft.followers().iter().find(|f| f.id == **replica);
-                !raft.leads() || known.is_some_and(|f| f.matched + entries >= raft.end())
-            };
-            replicas.iter().filter(is_near).copied().collect()
         })
     }
 

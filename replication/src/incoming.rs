@@ -91,6 +91,7 @@ impl Handler for Incoming {
         if let Some(to) = shared.transport.peer(peer) {
             shared.leaders.tell_own(&to);
         }
+        shared.leaders.in_sync_checks.add_all();
         if shared.transport.cluster_exists()
             && let Some(metadata) = shared.group(crate::node::METADATA_GROUP)
             && metadata.is_unformed()

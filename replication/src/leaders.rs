@@ -1,6 +1,8 @@
-//! Who leads which group, in the whole cluster: leaders tell all brokers of themselves.
+//! Who leads which group, in the whole cluster: leaders tell all brokers of themselves, and of
+//! their in-sync replicas.
 
 use crate::ids::BrokerId;
+use crate::in_sync::CheckQueue;
 use crate::node::LeaderInfo;
 use crate::transport::{Peer, Transport};
 use parking_lot::RwLock;
@@ -15,11 +17,12 @@ use tokio::sync::watch;
 type Claimed = HashMap<GroupId, i32>;
 
 /// The newest leader that is known of a group.
-#[derive(Clone, Copy)]
 struct Known {
     info: LeaderInfo,
     /// It has said since that it leads no more, as one does that was started again.
     has_left: bool,
+    /// As that leader has last reported them.
+    in_sync: Option<Arc<[BrokerId]>>,
 }
 
 /// The newest known leader of each group.
@@ -32,6 +35,8 @@ pub struct LeaderTable {
     changes: AtomicU64,
     /// Counts up at every change, so that tasks can wait for one.
     version: watch::Sender<u64>,
+    /// Partitions whose in-sync replicas may differ from what was reported.
+    pub in_sync_checks: CheckQueue,
 }
 
 impl LeaderTable {
@@ -43,14 +48,58 @@ impl LeaderTable {
             claims: RwLock::default(),
             changes: AtomicU64::new(0),
             version: watch::Sender::new(0),
+            in_sync_checks: CheckQueue::default(),
         })
     }
 
     /// None that is known to have left. A client that is told of it after another broker has told of
     /// its successor goes back to it, and librdkafka may then stay there for good.
     pub fn get(&self, group: GroupId) -> Option<LeaderInfo> {
-        let known = self.leaders.read().get(&group).copied()?;
+        let leaders = self.leaders.read();
+        let known = leaders.get(&group)?;
         (!known.has_left).then_some(known.info)
+    }
+
+    /// The in-sync replicas that the newest known leader has reported.
+    pub fn in_sync(&self, group: GroupId) -> Option<Arc<[BrokerId]>> {
+        self.leaders.read().get(&group)?.in_sync.clone()
+    }
+
+    /// Whether `leader` has reported exactly these in-sync replicas.
+    pub fn has_in_sync(&self, group: GroupId, leader: LeaderInfo, in_sync: &[BrokerId]) -> bool {
+        let leaders = self.leaders.read();
+        let known = leaders.get(&group).filter(|known| known.info == leader);
+        known.is_some_and(|known| known.in_sync.as_deref() == Some(in_sync))
+    }
+
+    /// Stores new in-sync replicas of groups that this broker leads, and sends them to all peers.
+    pub fn report_in_sync(&self, changes: Vec<(GroupId, LeaderInfo, Vec<BrokerId>)>) {
+        if changes.is_empty() {
+            return;
+        }
+        let peers = self.peers();
+        // Held until they are sent, so that they do not overtake a newer whole list.
+        let mut leaders = self.leaders.write();
+        let mut news = wire::Leaders::default();
+        for (group, leader, in_sync) in changes {
+            if let Some(known) = leaders.get_mut(&group).filter(|k| k.info == leader) {
+                known.in_sync = Some(in_sync.into());
+                news.leaders.push(to_wire(group, known));
+            }
+        }
+        for peer in peers {
+            peer.send(0, Body::Leaders(news.clone()));
+        }
+    }
+
+    fn peers(&self) -> Vec<Arc<Peer>> {
+        let transport = self.transport.upgrade();
+        transport.map_or_else(Vec::new, |transport| transport.peers())
+    }
+
+    /// Whether `peer` has sent the whole list of the groups that it leads.
+    pub fn has_list_of(&self, peer: BrokerId) -> bool {
+        self.claims.read().contains_key(&peer)
     }
 
     /// A local replica was opened, and has this leader on its disk.
@@ -58,7 +107,7 @@ impl LeaderTable {
         // Held, so that what the leader says meanwhile finds it in the table.
         let claims = self.claims.read();
         if may_lead(claims.get(&leader.leader), group, leader.epoch) {
-            self.learn(group, leader);
+            self.learn(group, leader, None);
         }
     }
 
@@ -69,17 +118,21 @@ impl LeaderTable {
             self.version.send_modify(|v| *v += 1);
             return;
         };
-        if self.learn(group, leader) && leader.leader == self.broker {
+        let is_own = leader.leader == self.broker;
+        // A new leader starts from its predecessor's in-sync replicas.
+        let inherited = is_own.then(|| self.in_sync(group)).flatten();
+        if self.learn(group, leader, inherited) && is_own {
             self.changes.fetch_add(1, Ordering::Relaxed);
+            let own = self.leaders.read().get(&group).map(|k| to_wire(group, k));
+            let own = own.filter(|own| own.leader == self.broker.0);
             let news = Body::Leaders(wire::Leaders {
-                leaders: vec![to_wire(group, leader)],
+                leaders: own.into_iter().collect(),
                 whole: false,
             });
-            if let Some(transport) = self.transport.upgrade() {
-                for peer in transport.peers() {
-                    peer.send(0, news.clone());
-                }
+            for peer in self.peers() {
+                peer.send(0, news.clone());
             }
+            self.in_sync_checks.add(group);
         }
     }
 
@@ -97,10 +150,8 @@ impl LeaderTable {
             leaders.remove(&group);
         }
         self.version.send_modify(|v| *v += 1);
-        if let Some(transport) = self.transport.upgrade() {
-            for peer in transport.peers() {
-                self.tell_own(&peer);
-            }
+        for peer in self.peers() {
+            self.tell_own(&peer);
         }
     }
 
@@ -128,12 +179,14 @@ impl LeaderTable {
             }
         }
         for leader in &news.leaders {
+            let in_sync = leader.in_sync.iter().copied().map(BrokerId);
             self.learn(
                 GroupId(leader.group),
                 LeaderInfo {
                     leader: BrokerId(leader.leader),
                     epoch: leader.epoch,
                 },
+                (!leader.in_sync.is_empty()).then(|| in_sync.collect()),
             );
         }
     }
@@ -148,7 +201,8 @@ impl LeaderTable {
         self.version.send_modify(|v| *v += 1);
     }
 
-    fn learn(&self, group: GroupId, leader: LeaderInfo) -> bool {
+    /// Returns whether the leader is news.
+    fn learn(&self, group: GroupId, leader: LeaderInfo, in_sync: Option<Arc<[BrokerId]>>) -> bool {
         let mut leaders = self.leaders.write();
         // One leader an epoch: an equal or older epoch is no news. But a replica may hear of a new
         // leader before that one's list comes, which was made before it led.
@@ -156,11 +210,16 @@ impl LeaderTable {
             known.info.epoch < leader.epoch || known.has_left && known.info == leader
         };
         if !leaders.get(&group).is_none_or(is_news) {
+            let same = leaders.get_mut(&group).filter(|known| known.info == leader);
+            if let Some(known) = same.filter(|_| in_sync.is_some()) {
+                known.in_sync = in_sync;
+            }
             return false;
         }
         let known = Known {
             info: leader,
             has_left: false,
+            in_sync,
         };
         leaders.insert(group, known);
         drop(leaders);
@@ -181,7 +240,7 @@ impl LeaderTable {
         let leaders = self.leaders.read();
         let own = leaders.iter().filter(|(_, k)| k.info.leader == self.broker);
         let own = wire::Leaders {
-            leaders: own.map(|(group, k)| to_wire(*group, k.info)).collect(),
+            leaders: own.map(|(group, k)| to_wire(*group, k)).collect(),
             whole: true,
         };
         peer.send(0, Body::Leaders(own));
@@ -203,11 +262,13 @@ fn may_lead(claimed: Option<&Claimed>, group: GroupId, epoch: i32) -> bool {
     claimed.is_none_or(|claimed| claimed.get(&group).is_some_and(|e| *e >= epoch))
 }
 
-fn to_wire(group: GroupId, leader: LeaderInfo) -> wire::Leader {
+fn to_wire(group: GroupId, known: &Known) -> wire::Leader {
+    let in_sync = known.in_sync.as_deref().unwrap_or_default();
     wire::Leader {
         group: group.0,
-        leader: leader.leader.0,
-        epoch: leader.epoch,
+        leader: known.info.leader.0,
+        epoch: known.info.epoch,
+        in_sync: in_sync.iter().map(|broker| broker.0).collect(),
     }
 }
 
@@ -226,8 +287,38 @@ mod tests {
     }
 
     fn hear(table: &LeaderTable, from: BrokerId, led: Option<LeaderInfo>, whole: bool) {
-        let leaders = led.map(|led| to_wire(GROUP, led)).into_iter().collect();
+        let leaders = led.map(|led| report(led, &[])).into_iter().collect();
         table.received(from, &wire::Leaders { leaders, whole });
+    }
+
+    fn report(led: LeaderInfo, in_sync: &[i32]) -> wire::Leader {
+        wire::Leader {
+            group: GROUP.0,
+            leader: led.leader.0,
+            epoch: led.epoch,
+            in_sync: in_sync.to_vec(),
+        }
+    }
+
+    #[test]
+    fn in_sync_replicas_are_those_of_the_newest_leader() {
+        let table = table();
+        let led = |leader, epoch| LeaderInfo {
+            leader: BrokerId(leader),
+            epoch,
+        };
+        let in_sync = || Some(table.in_sync(GROUP)?.iter().map(|b| b.0).collect());
+        let hear = |led: LeaderInfo, ids: &[i32]| -> Option<Vec<i32>> {
+            let (leaders, whole) = (vec![report(led, ids)], false);
+            table.received(led.leader, &wire::Leaders { leaders, whole });
+            in_sync()
+        };
+        assert_eq!(hear(led(2, 5), &[2, 1, 3]), Some(vec![2, 1, 3]));
+        assert_eq!(hear(led(2, 5), &[2, 1]), Some(vec![2, 1]));
+        assert_eq!(hear(led(3, 4), &[3]), Some(vec![2, 1]), "an older epoch");
+        table.observed(GROUP, Some(led(1, 6)));
+        assert_eq!(in_sync(), Some(vec![2, 1]), "inherited by this broker");
+        assert_eq!(hear(led(3, 7), &[]), None, "an older build reports none");
     }
 
     #[test]

@@ -15,7 +15,7 @@
 //! their groups, `lease` proves that a leader still leads, `balance` brings leadership back and
 //! `elect` gives it to a replica that was asked for; `membership` moves replicas and `throttle` slows
 //! their copies down, `metadata_group` opens, forms and proposes to group 0, and `quorum` tells how
-//! far the replicas of the metadata group are.
+//! far the replicas of the metadata group are. `in_sync` tracks which followers have caught up.
 //!
 //! Data goes one way: `broker → replication → storage`.
 
@@ -34,6 +34,7 @@ mod events;
 mod group;
 pub mod host;
 pub mod ids;
+mod in_sync;
 mod incoming;
 mod later;
 mod leaders;

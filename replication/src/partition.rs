@@ -3,12 +3,14 @@
 use crate::boxed;
 use crate::coming::Coming;
 use crate::group::Group;
+use crate::in_sync::Tracker;
 use crate::mend;
 use crate::node::checkpoint_durably;
 use crate::transport::Transport;
 use crate::types::{Command, Reply};
 use crate::{BrokerId, GroupId, ProposeError};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -75,6 +77,10 @@ pub struct Partition {
     pub(crate) coming: Coming,
     /// Damaged records are being replaced.
     pub(crate) mending: AtomicBool,
+    /// The followers' progress while this replica leads. Locked before the group's state.
+    pub(crate) in_sync: Mutex<Tracker>,
+    /// A check of the in-sync replicas is queued.
+    pub(crate) is_check_queued: AtomicBool,
 }
 
 impl Partition {
@@ -153,6 +159,7 @@ impl Partition {
             return Err(ProposeError::NotLeader { leader: None });
         }
         let proposal = self.group.propose(Command::ExpireProducers(expiry));
+        self.queue_in_sync_check();
         proposal.await.map(|_| ())
     }
 
@@ -171,6 +178,7 @@ impl Partition {
             return Box::pin(std::future::ready(Err(ProposeError::NotLeader { leader })));
         }
         let proposal = self.group.propose(Command::Share(change.to_bytes()));
+        self.queue_in_sync_check();
         Box::pin(async move {
             match proposal.await? {
                 Reply::Shared(Some(since)) => Ok(since),
@@ -205,6 +213,7 @@ impl Partition {
         };
         let proposal = self.group.propose_counted(command, underway);
         drop(end);
+        self.queue_in_sync_check();
         let proposal = Box::pin(async move {
             match proposal.await? {
                 Reply::Appended {
@@ -311,22 +320,6 @@ impl Partition {
     /// of its last checkpoint.
     pub fn is_abreast(&self) -> bool {
         self.group.is_abreast()
-    }
-
-    /// Replicas whose logs are close behind the leader's and whose brokers are alive. On the leader
-    /// it is exact; elsewhere it is the replicas on living brokers.
-    pub fn in_sync_replicas(&self) -> Vec<BrokerId> {
-        /// Entries a replica may be behind and still count as in sync.
-        const LAG_MAX: u64 = 1024;
-        let me = self.transport.identity.broker;
-        let replicas = self.group.replicas();
-        let near = self.group.near(&replicas, LAG_MAX);
-        let is_near = |replica| near.contains(&replica) && self.transport.is_alive(replica);
-        let replicas = replicas.iter().copied();
-        replicas
-            .filter(|replica| *replica == me || is_near(*replica))
-            .filter(|replica| self.group.is_voter(*replica))
-            .collect()
     }
 
     /// `waiter` is notified once after the next change of the high watermark, log start offset or

@@ -51,7 +51,7 @@ pub const GAUGES: [Number; 18] = [
     ),
     (
         "under_replicated_partitions",
-        "Led groups with a replica on a dead broker",
+        "Partitions led here with a replica that is not in sync",
         |seen| seen.node.under_replicated,
     ),
     (

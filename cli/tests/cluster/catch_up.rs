@@ -159,7 +159,8 @@ async fn a_replica_that_was_away_catches_up_beside_the_producers() -> Result<()>
     let load = Load::start(&cluster.bootstrap(), topic, PARTITIONS).await?;
     load.progress(STEP, RECOVERY_LIMIT).await?;
     let began = Instant::now();
-    cluster.restart(away).await?;
+    // Not until it is ready: by then it has caught up.
+    cluster.start_one(away)?;
     let behind = cluster.broker(away);
     let ahead = cluster.broker(leader);
     let (written, caught) = tokio::join!(

@@ -31,6 +31,7 @@ mod groups;
 mod health;
 mod http;
 mod idempotence;
+mod in_sync;
 mod leaders;
 mod listeners;
 mod log_commands;

@@ -28,7 +28,7 @@ resources:
 
 clusterDomain: cluster.local
 
-# Readiness asks whether every replica is open; liveness only whether the process answers.
+# Readiness asks whether every replica is open and has caught up; liveness only whether the process answers.
 probes:
   periodSeconds: 5
   timeoutSeconds: 3

@@ -1,6 +1,7 @@
 //! A node's counters.
 
 use super::Node;
+use crate::group::Group;
 use std::sync::atomic::Ordering;
 use tidelog_storage::journal::JournalMetrics;
 
@@ -12,6 +13,7 @@ pub struct NodeMetrics {
     pub groups_led: u64,
     /// Those that nothing was asked of for long, and that take little memory.
     pub groups_at_rest: u64,
+    /// Groups led here with a replica on a dead broker, or a voter that is not in sync.
     pub under_replicated: u64,
     pub leader_changes: u64,
     /// Elections in which a replica of this broker has stood.
@@ -31,15 +33,17 @@ impl Node {
         let groups = self.shared.groups();
         let led: Vec<_> = groups.iter().filter(|g| g.is_leader()).collect();
         let transport = &self.shared.transport;
+        let is_under_replicated = |group: &Group| {
+            let partition = self.shared.partition(group.id);
+            group.replicas().iter().any(|r| !transport.is_alive(*r))
+                || partition.is_some_and(|partition| partition.is_under_replicated())
+        };
         NodeMetrics {
             journal: self.shared.journal.metrics(),
             groups: groups.len() as u64,
             groups_led: led.len() as u64,
             groups_at_rest: groups.iter().filter(|g| g.rests()).count() as u64,
-            under_replicated: led
-                .iter()
-                .filter(|g| g.replicas().iter().any(|r| !transport.is_alive(*r)))
-                .count() as u64,
+            under_replicated: led.iter().filter(|g| is_under_replicated(g)).count() as u64,
             rebuilding: groups.iter().filter(|g| g.guard.is_lost()).count() as u64,
             leader_changes: self.shared.leaders.changes(),
             elections: self.shared.elections.load(Ordering::Relaxed),

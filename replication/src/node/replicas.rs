@@ -151,11 +151,14 @@ impl Node {
             transport: self.shared.transport.clone(),
             coming: Coming::default(),
             mending: AtomicBool::new(false),
+            in_sync: Default::default(),
+            is_check_queued: AtomicBool::new(false),
         });
         self.shared
             .partitions
             .write()
             .insert(group.id, partition.clone());
+        partition.queue_in_sync_check();
         if group.guard.is_lost() {
             let stop = self.stop.subscribe();
             tokio::spawn(rebuild::run(self.shared.clone(), group, stop));

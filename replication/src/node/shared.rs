@@ -112,6 +112,7 @@ impl NodeShared {
 
     pub fn peer_suspected(&self, peer: BrokerId) {
         tracing::debug!("elections for groups led by broker {peer}");
+        self.leaders.in_sync_checks.add_all();
         self.unsettle();
     }
 

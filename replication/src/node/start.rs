@@ -18,7 +18,7 @@ use crate::rebuild::{self, Rebuild};
 use crate::rests;
 use crate::transport::{Handler, Identity, Timing, Transport, server};
 use crate::workers::Workers;
-use crate::{balance, detector, elections};
+use crate::{balance, detector, elections, in_sync};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -116,6 +116,7 @@ impl Node {
             config.rebalance_after_ms.map(Duration::from_millis),
             stopped.clone(),
         ));
+        tokio::spawn(in_sync::report_changes(shared.clone(), stopped.clone()));
         tokio::spawn(log_keeper::keep_small(shared.clone(), stopped.clone()));
         let after = config
             .rest_after_ms

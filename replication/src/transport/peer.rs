@@ -53,6 +53,7 @@ struct Connection {
     outbox: Arc<Outbox>,
     /// For requests and replies that carry batches.
     bulk: Arc<Outbox>,
+    opened: Instant,
     bulk_used: Instant,
     /// Heartbeats since `bulk` is quiet.
     quiet_beats: u64,
@@ -64,6 +65,7 @@ impl Connection {
         Connection {
             outbox,
             bulk,
+            opened: Instant::now(),
             bulk_used: Instant::now(),
             quiet_beats: 0,
             pending: HashMap::new(),
@@ -183,6 +185,12 @@ impl Peer {
 
     pub fn is_connected(&self) -> bool {
         self.connection.lock().is_some()
+    }
+
+    /// When the connection was opened; `None` without one, or while the peer is suspected dead.
+    pub fn connected_since(&self) -> Option<Instant> {
+        let opened = self.connection.lock().as_ref()?.opened;
+        self.is_alive().then_some(opened)
     }
 
     /// Waits until there is a connection.

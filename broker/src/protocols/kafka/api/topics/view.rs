@@ -76,9 +76,15 @@ impl<'a> View<'a> {
         let in_sync = match node.partition(partition.group) {
             Some(local) => local.in_sync_replicas(),
             None => {
-                let adding = partition.adding();
                 let living = replicas.clone().filter(living);
-                living.filter(|b| !adding.contains(b)).collect()
+                match node.reported_in_sync(partition.group) {
+                    Some(reported) => living.filter(|b| reported.contains(b)).collect(),
+                    // The leader runs an older build, or there is none yet.
+                    None => {
+                        let adding = partition.adding();
+                        living.filter(|b| !adding.contains(b)).collect()
+                    }
+                }
             }
         };
         let offline: Vec<_> = replicas
