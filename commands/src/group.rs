@@ -3,6 +3,7 @@
 
 mod describe;
 mod lag;
+mod offsets_file;
 mod reset;
 
 use crate::output::{Table, Target};

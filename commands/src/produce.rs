@@ -5,7 +5,6 @@
 //! `consume` printed. `run` sends them. When one ends early, which `interrupts` may ask for,
 //! `resume` knows how another can go on. `meter` and `new_topic` tell a person what happens.
 
-mod encoding;
 mod input;
 mod json;
 mod line_set;

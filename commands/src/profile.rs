@@ -84,7 +84,7 @@ pub fn load(name: Option<&str>) -> Result<Option<Profile>> {
             Some(name) => bail!("no profile {name:?}: set HOME or TIDELOG_PROFILES"),
         };
     };
-    let text = match std::fs::read_to_string(&file) {
+    let text = match tidelog_text::read(&file) {
         Ok(text) => text,
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => match name {
             None => return Ok(None),

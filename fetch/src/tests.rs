@@ -154,6 +154,8 @@ async fn a_server_is_trusted_by_its_authority_only() {
         fetcher.get(&url).await.map_err(|error| error.to_string())
     };
     assert_eq!(get(&authority.pem()).await.unwrap().body, "secret");
+    let edited = format!("\u{feff}{}", authority.pem().replace('\n', " \r\n"));
+    assert_eq!(get(&edited).await.unwrap().body, "secret");
     let stranger = Authority::new("CA").unwrap();
     let refused = get(&stranger.pem()).await.unwrap_err();
     assert!(refused.contains("certificate"), "{refused}");

@@ -51,6 +51,7 @@ impl Authorities {
             Authorities::File(path) => {
                 let shown = path.display();
                 let pem = std::fs::read(path).map_err(|error| format!("{shown}: {error}"))?;
+                let pem = tidelog_text::normalize_pem(&pem);
                 for certificate in CertificateDer::pem_slice_iter(&pem) {
                     let certificate = certificate.map_err(|error| format!("{shown}: {error}"))?;
                     let added = roots.add(certificate);

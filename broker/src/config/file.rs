@@ -1,14 +1,12 @@
 //! The file of a broker's settings: TOML, with Kafka's names, or a file of Kafka's itself.
 
 use super::table::Kind;
-use super::{ConfigError, kafka, properties, setting_of, shown};
-use std::borrow::Cow;
+use super::{ConfigError, kafka, setting_of, shown};
 use std::collections::HashMap;
 use std::fmt;
 use std::path::Path;
+use tidelog_text::properties::{self, Property};
 use toml::de::{DeTable, DeValue};
-
-const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// One setting of a file.
 #[derive(PartialEq, Eq)]
@@ -24,6 +22,12 @@ impl fmt::Debug for Given {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Given { name, value, line } = self;
         write!(f, "{name} = {:?} in line {line}", shown(name, value))
+    }
+}
+
+impl From<Property> for Given {
+    fn from(Property { name, value, line }: Property) -> Given {
+        Given { name, value, line }
     }
 }
 
@@ -53,19 +57,12 @@ pub fn read(path: &Path) -> Result<Contents, ConfigError> {
 /// Whatever is TOML is ours. What is not is Kafka's if its name says so, or if nothing in it stands
 /// in quotes and one of its settings is none of ours. Numbers alone look the same in both.
 fn understand(bytes: &[u8], is_named_so: bool) -> Result<Contents, String> {
-    let bytes = bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(bytes);
-    refuse_utf16(bytes)?;
-    let (text, ours) = match std::str::from_utf8(bytes) {
-        Ok(text) => (Cow::Borrowed(text), parse(text)),
-        Err(error) => {
-            let line = line_at(bytes, error.valid_up_to());
-            let reason = format!("line {line} is not UTF-8: save the file as UTF-8");
-            // Java takes each byte for a character.
-            let text = bytes.iter().map(|byte| char::from(*byte)).collect();
-            (Cow::Owned(text), Err(reason))
-        }
-    };
-    let kafkas = properties::parse(&text);
+    let text = tidelog_text::decode_or_latin1(bytes).map_err(|error| error.to_string())?;
+    // TOML does not allow Latin-1.
+    let ours = tidelog_text::decode(bytes).map_err(|error| error.to_string());
+    let ours = ours.and_then(|text| parse(&text));
+    let kafkas: Result<Vec<Given>, String> =
+        properties::parse(&text).map(|all| all.into_iter().map(Given::from).collect());
     let is_bare = kafkas
         .as_deref()
         .is_ok_and(|all| !all.iter().any(is_quoted));
@@ -86,17 +83,6 @@ fn is_quoted(given: &Given) -> bool {
     let begins = |text: &str, signs: &[char]| text.trim_start().starts_with(signs);
     begins(&given.name, &['[', '"', '\''])
         || begins(given.value.trim_start_matches('['), &['"', '\''])
-}
-
-/// What some editors of other systems make of a text.
-fn refuse_utf16(bytes: &[u8]) -> Result<(), String> {
-    // With its mark, or without it, where every other byte of plain letters is 0.
-    match bytes {
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, _, ..] | [_, 0, ..] => Err(
-            "it is UTF-16: save it as UTF-8 (in PowerShell: Set-Content -Encoding utf8)".to_owned(),
-        ),
-        _ => Ok(()),
-    }
 }
 
 fn parse(text: &str) -> Result<Vec<Given>, String> {
@@ -257,15 +243,15 @@ mod tests {
     }
 
     #[test]
-    fn other_encodings_are_named() {
+    fn utf16_is_decoded_and_other_encodings_are_named() {
         let utf16 = |text: &str, mark: &[u16]| -> Vec<u8> {
             let units = mark.iter().copied().chain(text.encode_utf16());
             units.flat_map(u16::to_le_bytes).collect()
         };
         let text = "broker.id = 1\n";
         for bytes in [utf16(text, &[0xfeff]), utf16(text, &[])] {
-            let said = read_bytes("broker.toml", &bytes).expect_err("UTF-16");
-            assert!(said.contains("save it as UTF-8"), "{said}");
+            let read = read_bytes("broker.toml", &bytes);
+            assert_eq!(read, Ok(vec![given("broker.id", "1", 1)]));
         }
         let said = read_bytes("broker.toml", b"a = 1\n# f\xfcr\n").expect_err("Latin-1");
         assert_eq!(said, "line 2 is not UTF-8: save the file as UTF-8");

@@ -19,7 +19,6 @@ pub mod kafka;
 pub mod login;
 mod per_listener;
 pub mod ports;
-mod properties;
 mod secret;
 mod settings;
 pub mod table;

@@ -49,7 +49,10 @@ impl Authority {
     pub fn read(dir: &Path) -> Result<Authority> {
         let (certificate, key) = (dir.join(CERTIFICATE), dir.join(KEY));
         let read = |path: &Path| {
-            fs::read_to_string(path).with_context(|| {
+            let pem = fs::read(path).map(|bytes| {
+                String::from_utf8_lossy(&tidelog_text::normalize_pem(&bytes)).into_owned()
+            });
+            pem.with_context(|| {
                 let shown = path.display();
                 format!("read {shown}; `tidelog cert authority` makes an authority")
             })

@@ -64,7 +64,7 @@ impl Secure {
         let file = client_files::password(&clients, ADMIN);
         let admin_password = match file.exists() {
             true => {
-                let text = fs::read_to_string(&file);
+                let text = tidelog_text::read(&file);
                 let text = text.with_context(|| format!("read {}", file.display()))?;
                 text.trim_end().to_owned()
             }
@@ -122,7 +122,7 @@ impl Secure {
         let access = self.access(bootstrap);
         let file = client_files::password(&self.clients, USER);
         if file.exists() {
-            let password = fs::read_to_string(&file);
+            let password = tidelog_text::read(&file);
             let password = password.with_context(|| format!("read {}", file.display()))?;
             return access.write(USER, password.trim_end());
         }

@@ -62,6 +62,7 @@ mod share_client;
 mod share_fetch;
 mod share_groups;
 mod streams_groups;
+mod text_files;
 mod tls;
 mod tokens;
 mod tool_requests;

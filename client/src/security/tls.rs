@@ -43,7 +43,8 @@ fn bad(reason: impl fmt::Display) -> Error {
 }
 
 fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>> {
-    let read: std::result::Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
+    let pem = tidelog_text::normalize_pem(pem);
+    let read: std::result::Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
     let read = read.map_err(|e| bad(format!("cannot read a certificate: {e}")))?;
     if read.is_empty() {
         return Err(bad("the PEM text has no certificate in it"));
@@ -74,6 +75,7 @@ fn roots_of_system() -> Result<RootCertStore> {
 }
 
 fn read_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>> {
+    let pem = &*tidelog_text::normalize_pem(pem);
     if String::from_utf8_lossy(pem).contains("ENCRYPTED") {
         return Err(bad(
             "the key has a password; `openssl pkey -in KEY -out PLAIN` writes it without",

@@ -125,9 +125,9 @@ impl TokenSource {
         let got = match self {
             TokenSource::File(path) => {
                 let shown = path.display();
-                let text = tokio::fs::read_to_string(path).await;
-                let text = text.map_err(|e| format!("{shown}: {e}"));
-                text.and_then(|text| found(&text, &shown))
+                let bytes = tokio::fs::read(path).await;
+                let bytes = bytes.map_err(|e| format!("{shown}: {e}"));
+                bytes.and_then(|bytes| found_in(&bytes, &shown))
             }
             TokenSource::Command(line) => run(line).await,
             TokenSource::ClientCredentials(client) => client.ask().await?,
@@ -138,6 +138,12 @@ impl TokenSource {
             reason: format!("no bearer token: {reason}"),
         })
     }
+}
+
+/// The token in a file, or in a command's output.
+fn found_in(bytes: &[u8], place: &dyn fmt::Display) -> Result<Token, String> {
+    let text = tidelog_text::decode(bytes).map_err(|e| format!("{place}: {e}"))?;
+    found(&text, place)
 }
 
 fn found(text: &str, place: &dyn fmt::Display) -> Result<Token, String> {
@@ -167,10 +173,7 @@ async fn run(line: &str) -> Result<Token, String> {
         let said = said.map_or(String::new(), |said| format!(": {said}"));
         return Err(format!("`{line}` failed with {}{said}", output.status));
     }
-    found(
-        &String::from_utf8_lossy(&output.stdout),
-        &format!("`{line}`"),
-    )
+    found_in(&output.stdout, &format!("`{line}`"))
 }
 
 /// How long a token (RFC 7519) is good, if it says so. Whether it is right is up to the broker.
@@ -267,6 +270,15 @@ mod tests {
 
     fn signed(claims: &str) -> String {
         format!("e30.{}.c2ln", URL_SAFE_NO_PAD.encode(claims))
+    }
+
+    #[tokio::test]
+    async fn a_byte_order_mark_is_not_part_of_a_token() {
+        let file = std::env::temp_dir().join(format!("tidelog-{}", uuid::Uuid::new_v4()));
+        std::fs::write(&file, "\u{feff}opaque \r\n").unwrap();
+        let read = token(&Sasl::tokens(TokenSource::File(file.clone()))).await;
+        std::fs::remove_file(&file).unwrap();
+        assert_eq!(read.unwrap(), "opaque");
     }
 
     #[test]

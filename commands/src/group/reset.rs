@@ -1,15 +1,16 @@
 //! `tidelog group reset-offsets`: sets a group back or forth.
 
 use super::explain;
+use super::offsets_file;
 use crate::output::Table;
 use crate::places::position::{Position, position, seconds_hint, time_hint};
 use crate::places::{self, Places, places};
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use clap::Args;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use tidelog_client::{Admin, StartPosition, TopicPartition};
 use tidelog_groups::reset::{Goal, Plan, execute, plan, progress};
 use tidelog_groups::{DEAD, Offsets};
@@ -52,7 +53,10 @@ impl ResetOffsets {
         if let Some(hint) = self.to.and_then(seconds_hint) {
             eprintln!("tidelog: {hint}");
         }
-        let of_file = self.to_file.as_deref().map(read_offsets).transpose()?;
+        let of_file = match &self.to_file {
+            Some(file) => Some(offsets_file::read(file, admin).await?),
+            None => None,
+        };
         let description = admin.describe_group(&self.group).await?;
         let committed = progress(admin, &self.group, &description.kind).await?;
         let model = match &self.to_group {
@@ -160,36 +164,6 @@ impl ResetOffsets {
     }
 }
 
-/// The offsets that a file names.
-fn read_offsets(path: &Path) -> Result<Offsets> {
-    let text = std::fs::read_to_string(path).with_context(|| format!("read {}", path.display()))?;
-    let mut found = Offsets::new();
-    for (number, line) in (1..).zip(text.lines()) {
-        if line.trim().is_empty() {
-            continue;
-        }
-        let (place, offset) = place_and_offset(line).with_context(|| {
-            format!(
-                "line {number} of {}: give a topic, a partition and an offset",
-                path.display()
-            )
-        })?;
-        found.insert(place, offset);
-    }
-    Ok(found)
-}
-
-fn place_and_offset(line: &str) -> Option<(TopicPartition, i64)> {
-    let words = line.split([',', ' ', '\t']).filter(|word| !word.is_empty());
-    let words: Vec<&str> = words.map(|word| word.trim_matches('"')).collect();
-    let &[topic, partition, offset] = &words[..] else {
-        return None;
-    };
-    let partition: i32 = partition.parse().ok().filter(|&number| number >= 0)?;
-    let offset: i64 = offset.parse().ok().filter(|&number| number >= 0)?;
-    Some((TopicPartition::new(topic, partition), offset))
-}
-
 /// The offsets of a group that another one is to follow.
 async fn model(admin: &Admin, group: &str) -> Result<Offsets> {
     let kind = admin.describe_group(group).await?.kind;
@@ -198,31 +172,4 @@ async fn model(admin: &Admin, group: &str) -> Result<Offsets> {
         bail!("group {group:?} has committed nothing; `tidelog group lag` shows those that have");
     }
     Ok(progress)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_line_of_a_file_names_a_place_and_its_offset() {
-        let expected = Some((TopicPartition::new("orders", 3), 17));
-        for line in [
-            "orders 3 17",
-            "orders\t3\t17",
-            "orders,3,17",
-            "\"orders\", 3, 17",
-        ] {
-            assert_eq!(place_and_offset(line), expected, "{line}");
-        }
-        for wrong in [
-            "orders 3",
-            "orders 3 17 1",
-            "orders x 17",
-            "orders 3 -1",
-            "orders -3 1",
-        ] {
-            assert_eq!(place_and_offset(wrong), None, "{wrong}");
-        }
-    }
 }

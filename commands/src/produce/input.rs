@@ -1,10 +1,11 @@
 //! Reads ahead, in blocks of whole lines.
 
-use super::encoding::{Encoding, Utf16, recognise};
 use anyhow::{Result, bail};
 use bytes::{Bytes, BytesMut};
 use std::fmt;
 use std::io::{Chain, Cursor, Read, Take};
+use tidelog_text::TextError;
+use tidelog_text::encoding::{Encoding, Utf16, recognise};
 use tokio::sync::mpsc;
 
 /// A line longer than this is refused rather than held in memory.
@@ -137,7 +138,7 @@ fn find_decoder(
     first.drain(..start.mark_bytes);
     match start.encoding {
         Encoding::Bytes => Ok(None),
-        Encoding::Utf32 => bail!("it is UTF-32; save it as UTF-8"),
+        Encoding::Utf32 => bail!(TextError::Utf32),
         Encoding::Utf16 { high_first } => {
             if start.mark_bytes == 0 {
                 eprintln!(

@@ -32,14 +32,17 @@ type Settings = BTreeMap<String, String>;
 /// # Errors
 /// When the file cannot be read, or asks for what this client does not do.
 pub(super) fn read(file: &Path) -> Result<Profile> {
-    let text = String::from_utf8_lossy(&read_file(file)?).into_owned();
+    parse(&read_file(file)?).with_context(|| file.display().to_string())
+}
+
+fn parse(bytes: &[u8]) -> Result<Profile> {
+    let text = tidelog_text::decode_or_latin1(bytes)?;
     let lines = plain_lines(&text);
-    let profile = if OF_LIBRDKAFKA.iter().any(|name| lines.contains_key(*name)) {
+    if OF_LIBRDKAFKA.iter().any(|name| lines.contains_key(*name)) {
         profile(&Librdkafka(lines))
     } else {
-        profile(&Java(properties(&text)))
-    };
-    profile.with_context(|| file.display().to_string())
+        profile(&Java(properties(&text)?))
+    }
 }
 
 /// Lines with a name, `=` and a value, taken as it stands there.
@@ -54,62 +57,11 @@ fn plain_lines(text: &str) -> Settings {
     settings.collect()
 }
 
-/// As `java.util.Properties` reads them: lines that end in `\` go on, and `\` escapes.
-fn properties(text: &str) -> Settings {
-    let mut settings = Settings::new();
-    let mut lines = text.lines();
-    while let Some(line) = lines.next() {
-        let line = line.trim_start();
-        if line.is_empty() || line.starts_with(['#', '!']) {
-            continue;
-        }
-        let mut whole = line.to_owned();
-        while whole.chars().rev().take_while(|c| *c == '\\').count() % 2 == 1 {
-            whole.pop();
-            whole.push_str(lines.next().unwrap_or_default().trim_start());
-        }
-        let (name, value) = split(&whole);
-        settings.insert(unescape(name), unescape(value));
-    }
-    settings
-}
-
-/// At the first `=`, `:` or blank that is not escaped.
-fn split(line: &str) -> (&str, &str) {
-    let mut escaped = false;
-    let end = line.find(|c: char| {
-        let ends = !escaped && (c == '=' || c == ':' || c.is_whitespace());
-        escaped = c == '\\' && !escaped;
-        ends
-    });
-    let Some(end) = end else { return (line, "") };
-    let rest = line[end..].trim_start();
-    let rest = rest.strip_prefix(['=', ':']).unwrap_or(rest);
-    (&line[..end], rest.trim_start())
-}
-
-fn unescape(text: &str) -> String {
-    let mut plain = String::with_capacity(text.len());
-    let mut characters = text.chars();
-    while let Some(character) = characters.next() {
-        if character != '\\' {
-            plain.push(character);
-            continue;
-        }
-        match characters.next() {
-            Some('n') => plain.push('\n'),
-            Some('t') => plain.push('\t'),
-            Some('r') => plain.push('\r'),
-            Some('f') => plain.push('\u{c}'),
-            Some('u') => {
-                let digits: String = characters.by_ref().take(4).collect();
-                let code = u32::from_str_radix(&digits, 16).ok();
-                plain.push(code.and_then(char::from_u32).unwrap_or('\u{fffd}'));
-            }
-            other => plain.extend(other),
-        }
-    }
-    plain
+/// As Kafka's clients read them: Java's format, without blanks around values.
+fn properties(text: &str) -> Result<Settings> {
+    let all = tidelog_text::properties::parse(text).map_err(Error::msg)?;
+    let settings = all.into_iter().map(|p| (p.name, p.value.trim().to_owned()));
+    Ok(settings.collect())
 }
 
 /// What differs between the two.
@@ -243,6 +195,7 @@ impl Java {
     /// PKCS12, JKS, or PEM whose key may have a password.
     fn to_pem(&self, bytes: &[u8], which: &str) -> Result<String> {
         let password = |of: &str| self.get(&[&format!("ssl.{of}.password")]);
+        let bytes = &*tidelog_text::normalize_pem(bytes);
         let is_pem = String::from_utf8_lossy(bytes).contains("-----BEGIN");
         let kind = if is_pem {
             StoreKind::Pem
@@ -379,6 +332,25 @@ mod tests {
             (open.bootstrap.as_deref(), open.tls, open.sasl),
             (Some("a:1"), None, None)
         );
+    }
+
+    #[test]
+    fn files_are_read_as_editors_save_them() {
+        let java = "security.protocol=SASL_SSL \r\nsasl.mechanism=PLAIN\t\r\n\
+                    sasl.jaas.config=Login required username=\"ann\" password=\"grün \"; \r\n";
+        let kcat = "security.protocol=SASL_SSL \r\nsasl.mechanisms=PLAIN\r\n\
+                    sasl.username=ann\r\nsasl.password=grün\r\n";
+        for (text, password) in [(java, "grün "), (kcat, "grün")] {
+            let marked = format!("\u{feff}{text}");
+            let utf16 = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+            let latin1 = text.chars().map(|c| c as u8).collect();
+            for bytes in [marked.into_bytes(), utf16, latin1] {
+                let profile = parse(&bytes).unwrap();
+                assert!(profile.tls.is_some(), "{bytes:?}");
+                let read = profile.sasl.unwrap().password.unwrap();
+                assert_eq!(read.0, password);
+            }
+        }
     }
 
     #[test]

@@ -40,7 +40,7 @@ impl Pem {
 
     fn load(&self) -> Result<Vec<u8>> {
         match self.file() {
-            Some(file) => read(Path::new(file)),
+            Some(file) => Ok(tidelog_text::normalize_pem(&read(Path::new(file))?).into_owned()),
             None => Ok(self.0.clone().into_bytes()),
         }
     }
@@ -177,9 +177,8 @@ fn one_secret(what: &str, (given, file): (&Option<Secret>, &Option<PathBuf>)) ->
     match (given, file) {
         (Some(secret), None) => Ok(secret.0.clone()),
         (None, Some(file)) => {
-            let text = String::from_utf8(read(file)?);
-            let text = text.with_context(|| format!("read {}", file.display()))?;
-            Ok(text.lines().next().unwrap_or_default().to_owned())
+            let secret = tidelog_text::first_line(&read(file)?[..]);
+            secret.with_context(|| format!("read {}", file.display()))
         }
         _ => bail!("sasl: give either {what} or {what}_file (--sasl-{what}-file FILE)"),
     }

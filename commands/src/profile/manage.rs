@@ -133,7 +133,7 @@ struct File {
 impl File {
     fn open() -> Result<File> {
         let path = place().context("no place for profiles: set HOME or TIDELOG_PROFILES")?;
-        let text = match fs::read_to_string(&path) {
+        let text = match tidelog_text::read(&path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
             read => read.with_context(|| format!("read {}", path.display()))?,
         };

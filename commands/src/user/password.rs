@@ -5,8 +5,9 @@ use anyhow::{Context, Result, bail};
 use clap::Args;
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 use std::fs::File;
-use std::io::{IsTerminal, Read, stdin};
+use std::io::{BufReader, IsTerminal, Read, stdin};
 use std::path::PathBuf;
+use tidelog_text::first_line;
 
 /// The exit code of what Ctrl-C ended, as shells have it.
 const INTERRUPTED: i32 = 130;
@@ -28,15 +29,11 @@ impl Password {
         }
         let password = match &self.password_file {
             Some(file) => {
-                let text = std::fs::read_to_string(file);
-                first_line(&text.with_context(|| format!("read {}", file.display()))?)
+                let line = File::open(file).and_then(|file| first_line(BufReader::new(file)));
+                line.with_context(|| format!("read {}", file.display()))?
             }
             None if stdin().is_terminal() => ask(user).await?,
-            None => {
-                let mut line = String::new();
-                stdin().read_line(&mut line).context("read the password")?;
-                first_line(&line)
-            }
+            None => first_line(stdin().lock()).context("read the password")?,
         };
         if password.is_empty() {
             bail!(
@@ -44,12 +41,11 @@ impl Password {
                  one"
             );
         }
+        if password.trim() != password {
+            eprintln!("tidelog: the password begins or ends with a blank, which is part of it");
+        }
         Ok(password)
     }
-}
-
-fn first_line(text: &str) -> String {
-    text.lines().next().unwrap_or_default().to_owned()
 }
 
 /// 24 letters and digits of 32 each, 120 bits: nobody guesses that, and nobody takes one for
@@ -103,7 +99,7 @@ async fn ask(user: &str) -> Result<String> {
             eprint!("{prompt}: ");
             let mut line = String::new();
             stdin().read_line(&mut line).context("read the password")?;
-            Ok(first_line(&line))
+            Ok(first_line(line.as_bytes())?)
         };
         let password = line(format!("new password of {user}"))?;
         if !password.is_empty() && line("once more".to_owned())? != password {
@@ -117,12 +113,6 @@ async fn ask(user: &str) -> Result<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_password_is_one_line() {
-        assert_eq!(first_line("secret \r\nmore\n"), "secret ");
-        assert_eq!(first_line(""), "");
-    }
 
     #[test]
     fn passwords_that_are_made_differ() {

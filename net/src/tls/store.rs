@@ -39,6 +39,7 @@ impl Store {
     /// # Errors
     /// When it is not of that kind, damaged, or a password is wrong.
     pub fn read(kind: StoreKind, bytes: &[u8], passwords: Passwords<'_>) -> Result<Store, String> {
+        let bytes = &*tidelog_text::normalize_pem(bytes);
         let is_pem = pem::is_pem(bytes);
         let key = passwords.key.unwrap_or(passwords.store);
         match kind {

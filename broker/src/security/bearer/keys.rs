@@ -94,7 +94,8 @@ impl KeySet {
         struct Set {
             keys: Vec<Value>,
         }
-        let set: Result<Set, _> = serde_json::from_slice(text);
+        let text = tidelog_text::decode(text).map_err(|error| error.to_string())?;
+        let set: Result<Set, _> = serde_json::from_str(&text);
         let set = set.map_err(|_| r#"it is no JWKS, which begins with {"keys": ["#.to_owned())?;
         let count = set.keys.len();
         let keys = set.keys.into_iter().filter_map(|key| {

@@ -35,7 +35,7 @@ impl Access<'_> {
         update(&named("properties"), &self.java(user, password))?;
         update(&named("librdkafka.conf"), &self.librdkafka(user, password))?;
         let profiles = self.folder.join(PROFILES);
-        let known = fs::read_to_string(&profiles).unwrap_or_default();
+        let known = existing(&profiles)?.unwrap_or_default();
         let profile = self.profile(user);
         let is_there = known.contains(&format!("[profiles.{user}]"));
         let whole = if is_there { known } else { known + &profile };
@@ -97,14 +97,24 @@ fn java_text(text: &str) -> String {
 
 /// Writes the file, or only its addresses where it is there.
 fn update(path: &Path, text: &str) -> Result<()> {
-    let text = match fs::read_to_string(path) {
-        Ok(known) => {
+    let text = match existing(path)? {
+        Some(known) => {
             let bootstrap = text.lines().find(|line| is_bootstrap(line));
             with_bootstrap(&known, bootstrap.unwrap_or(""))
         }
-        Err(_) => text.to_owned(),
+        None => text.to_owned(),
     };
     replace(path, &text)
+}
+
+/// The text of a file that the user may have edited; `None` if there is no such file.
+fn existing(path: &Path) -> Result<Option<String>> {
+    match tidelog_text::read(path) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+        read => Ok(Some(
+            read.with_context(|| format!("read {}", path.display()))?,
+        )),
+    }
 }
 
 fn is_bootstrap(line: &str) -> bool {

@@ -1,7 +1,7 @@
 //! What editors and shells save text in: UTF-8 with a byte-order mark, and UTF-16, are recognised.
 //! All else is taken byte for byte.
 
-use anyhow::{Result, anyhow};
+use crate::TextError;
 use bytes::BytesMut;
 
 /// How the input's bytes are to be read.
@@ -106,7 +106,7 @@ impl Utf16 {
     ///
     /// # Errors
     /// When half a character is missing; what comes before it is in `out`.
-    pub fn decode(&mut self, bytes: &[u8], out: &mut BytesMut) -> Result<()> {
+    pub fn decode(&mut self, bytes: &[u8], out: &mut BytesMut) -> Result<(), TextError> {
         for &byte in bytes {
             let Some(first) = self.byte.take() else {
                 self.byte = Some(byte);
@@ -122,14 +122,14 @@ impl Utf16 {
         Ok(())
     }
 
-    fn push(&mut self, unit: u16, out: &mut BytesMut) -> Result<()> {
+    fn push(&mut self, unit: u16, out: &mut BytesMut) -> Result<(), TextError> {
         let before = self.unit.take();
         if before.is_none() && (0xd800..0xdc00).contains(&unit) {
             self.unit = Some(unit);
             return Ok(());
         }
         for character in char::decode_utf16(before.into_iter().chain([unit])) {
-            let character = character.map_err(|_| damaged())?;
+            let character = character.map_err(|_| TextError::IncompleteUtf16)?;
             out.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
         }
         Ok(())
@@ -137,16 +137,12 @@ impl Utf16 {
 
     /// # Errors
     /// When the input ended within a character.
-    pub fn finish(&self) -> Result<()> {
+    pub fn finish(&self) -> Result<(), TextError> {
         if self.byte.is_some() || self.unit.is_some() {
-            return Err(damaged());
+            return Err(TextError::IncompleteUtf16);
         }
         Ok(())
     }
-}
-
-fn damaged() -> anyhow::Error {
-    anyhow!("it is UTF-16 with half a character missing; save it as UTF-8")
 }
 
 #[cfg(test)]

@@ -1,6 +1,13 @@
 //! Java's format of `.properties` files, read as `java.util.Properties` reads it.
 
-use super::file::Given;
+/// One setting of a file. It has no `Debug`, because the value may be a secret.
+pub struct Property {
+    pub name: String,
+    /// With its trailing blanks, which Kafka ignores.
+    pub value: String,
+    /// From 1 on.
+    pub line: usize,
+}
 
 /// What Java takes for blanks here.
 const BLANKS: [char; 3] = [' ', '\t', '\u{c}'];
@@ -9,12 +16,12 @@ const BLANKS: [char; 3] = [' ', '\t', '\u{c}'];
 ///
 /// # Errors
 /// The first escape that stands for no character, with its line.
-pub fn parse(text: &str) -> Result<Vec<Given>, String> {
+pub fn parse(text: &str) -> Result<Vec<Property>, String> {
     let mut given = Vec::new();
     for (line, text) in logical_lines(text) {
         let (name, value) = split(&text);
         let unescaped = |text| unescape(text).map_err(|reason| format!("line {line}: {reason}"));
-        given.push(Given {
+        given.push(Property {
             name: unescaped(name)?,
             value: unescaped(value)?,
             line,
@@ -172,7 +179,7 @@ mod tests {
             ("a=\\u00ü0", "line 1: \\u00ü0 is no"),
             ("a=\\uD834x", "line 1: an escape beyond \\ud800 is half"),
         ] {
-            let said = parse(text).expect_err(text);
+            let said = parse(text).err().expect(text);
             assert!(said.starts_with(expected), "{said}");
         }
     }
