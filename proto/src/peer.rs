@@ -14,7 +14,7 @@ pub struct Message {
     pub request: u64,
     #[prost(
         oneof = "message::Body",
-        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24"
+        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26"
     )]
     pub body: ::core::option::Option<message::Body>,
 }
@@ -66,6 +66,10 @@ pub mod message {
         Call(super::Call),
         #[prost(message, tag = "24")]
         CallReply(super::CallReply),
+        #[prost(message, tag = "25")]
+        RenewLease(super::RenewLease),
+        #[prost(message, tag = "26")]
+        RenewLeaseReply(super::RenewLeaseReply),
     }
 }
 /// Who calls and what it believes about the cluster; the called broker answers with its own.
@@ -337,6 +341,9 @@ pub struct ReadLogReply {
     /// Tombstones and transaction markers below this offset may be gone from the sender's log.
     #[prost(int64, tag = "6")]
     pub gone_below: i64,
+    /// With an error: `from_offset` is deleted, and the sender's log starts here. Otherwise 0.
+    #[prost(int64, tag = "7")]
+    pub log_start_offset: i64,
 }
 /// A request from one broker to another that replication only carries; what the bytes mean is the
 /// broker's business.
@@ -412,8 +419,12 @@ pub mod refused {
 }
 /// The sender has lost its replica of the group and asks what the receiver's knows.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RebuildState {}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RebuildState {
+    /// A receiver that is being rebuilt too may respond, with `lost`. Otherwise it refuses.
+    #[prost(bool, tag = "1")]
+    pub accepts_lost: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RebuildStateReply {
     /// Greatest term the receiver has voted in or heard of.
     #[prost(uint64, tag = "1")]
@@ -424,9 +435,18 @@ pub struct RebuildStateReply {
     /// Where the receiver's log ends; builds that do not tell leave it out.
     #[prost(message, optional, tag = "3")]
     pub log_end: ::core::option::Option<LogEnd>,
-    /// The receiver's replica came after the group was formed, and has no vote yet.
+    /// The receiver's replica is not a voter.
     #[prost(bool, tag = "4")]
     pub joining: bool,
+    /// The latest membership that the receiver knows to be committed; absent from older builds.
+    #[prost(message, optional, tag = "5")]
+    pub committed: ::core::option::Option<StoredMembership>,
+    /// The membership after that one in the receiver's log, if there is one.
+    #[prost(message, optional, tag = "6")]
+    pub pending: ::core::option::Option<StoredMembership>,
+    /// The receiver's replica is being rebuilt: it may lack votes and entries.
+    #[prost(bool, tag = "7")]
+    pub lost: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LogEnd {
@@ -440,6 +460,23 @@ pub struct Barrier {}
 pub struct BarrierReply {
     #[prost(uint64, tag = "1")]
     pub index: u64,
+}
+/// Asks for a lease on all partitions that the sender leads and the receiver follows
+/// (replication/src/broker_lease.rs). Older builds ignore it.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RenewLease {}
+/// `generation` changes whenever one of the receiver's replicas leaves the lease.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RenewLeaseReply {
+    #[prost(uint64, tag = "1")]
+    pub generation: u64,
+}
+/// Follows a Vote in the same journal record, on a replica that was added to its group
+/// (replication/src/rebuild/join.rs). Older builds skip the field.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VoteFloor {
+    #[prost(message, optional, tag = "15")]
+    pub floor: ::core::option::Option<LogId>,
 }
 /// A group's state in a journal checkpoint.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -82,7 +82,11 @@ impl CatchUp for PeerCatchUp {
                         }
                         append(&transport, group, &log, reply, end).await?
                     }
-                    Err(error) => Err(error.to_string()),
+                    Err(error) => match Deleted::start_in(&error) {
+                        // The deletion is committed, so the copy does not need those records.
+                        Some(start) => Ok(skip(&transport, group, &log, start.min(end)).await?),
+                        None => Err(error.to_string()),
+                    },
                 };
                 match copied {
                     Ok(next) => offset = next,
@@ -91,7 +95,7 @@ impl CatchUp for PeerCatchUp {
                     Err(reason) if transport.strong_count() > 0 => {
                         tracing::warn!(group = group.0, "copy from broker {from}: {reason}");
                         tokio::time::sleep(RETRY_PAUSE).await;
-                        sources.next();
+                        sources.next(&transport);
                     }
                     Err(reason) => return Err(io::Error::other(reason)),
                 }
@@ -121,9 +125,50 @@ impl Sources {
         source.ok_or_else(|| io::Error::other("no replica to copy from"))
     }
 
-    fn next(&mut self) {
-        self.at = (self.at + 1) % self.all.len().max(1);
+    /// When every source has failed, the other brokers are tried too: a reassignment may have
+    /// replaced all replicas since the snapshot was taken.
+    fn next(&mut self, transport: &Weak<Transport>) {
+        self.at += 1;
+        if self.at >= self.all.len()
+            && let Some(transport) = transport.upgrade()
+        {
+            let mut others: Vec<BrokerId> = transport.peers().iter().map(|p| p.id).collect();
+            others.retain(|id| transport.is_alive(*id) && !self.all.contains(id));
+            others.sort_unstable();
+            self.all.extend(others);
+        }
+        self.at %= self.all.len().max(1);
     }
+}
+
+/// The source has deleted the requested offset.
+#[derive(Debug, thiserror::Error)]
+#[error("the records below offset {start} are deleted")]
+struct Deleted {
+    start: i64,
+}
+
+impl Deleted {
+    /// The source's log start offset, if `error` is of this kind.
+    fn start_in(error: &io::Error) -> Option<i64> {
+        let deleted = error.get_ref()?.downcast_ref::<Deleted>()?;
+        Some(deleted.start)
+    }
+}
+
+/// Deletes the records below `start`, as the source has. Returns the end of the log.
+async fn skip(
+    transport: &Weak<Transport>,
+    group: GroupId,
+    log: &Arc<PartitionLog>,
+    start: i64,
+) -> io::Result<i64> {
+    tracing::info!(
+        group = group.0,
+        "retention has overtaken the snapshot transfer; continuing at offset {start}"
+    );
+    let log = log.clone();
+    on_disk(transport, group, move || log.skip_deleted(start)).await
 }
 
 /// Appends what was read and gives the log's new end; waits for room on a full disk. What the
@@ -219,6 +264,10 @@ pub(crate) async fn read(
         Ok(Body::ReadLogReply(reply)) if reply.error.is_empty() => {
             Err(io::Error::other("it has not got that far"))
         }
+        Ok(Body::ReadLogReply(reply)) if reply.log_start_offset > from_offset => {
+            let start = reply.log_start_offset;
+            Err(io::Error::other(Deleted { start }))
+        }
         Ok(Body::ReadLogReply(reply)) => Err(io::Error::other(reply.error)),
         Ok(_) => Err(io::Error::other("unexpected answer to a log read")),
         Err(error) => Err(io::Error::other(error)),
@@ -275,14 +324,19 @@ async fn refresh(
 ) -> io::Result<(BrokerId, i64)> {
     loop {
         let from = sources.current()?;
-        match refresh_from(transport, group, log, from).await {
+        let refreshed = refresh_from(transport, group, log, from).await;
+        if let Some(start) = refreshed.as_ref().err().and_then(Deleted::start_in) {
+            skip(transport, group, log, start.min(log.log_end_offset())).await?;
+            continue;
+        }
+        match refreshed {
             Ok(Some(gone_below)) => return Ok((from, gone_below)),
             // It has dropped more meanwhile: what was compared first may be too old.
             Ok(None) => {}
             Err(error) if transport.strong_count() > 0 => {
                 tracing::warn!(group = group.0, "comparing with broker {from}: {error}");
                 tokio::time::sleep(RETRY_PAUSE).await;
-                sources.next();
+                sources.next(transport);
             }
             Err(error) => return Err(error),
         }

@@ -23,6 +23,7 @@ pub async fn heartbeats(shared: Arc<NodeShared>, mut stop: watch::Receiver<bool>
             () = sleep_until(shared.transport.next_beat(timing.heartbeat)) => {}
             _ = stop.wait_for(|s| *s) => return,
         }
+        shared.transport.interruptions.tick();
         let now_ms = shared.transport.now_ms();
         let counted = Duration::from_millis(now_ms - last_ms).min(counted_max);
         send_heartbeats(&shared).await;

@@ -5,7 +5,6 @@ use crate::group::Group;
 use crate::ids::BrokerId;
 use crate::node::{METADATA_GROUP, NodeShared};
 use crate::raft::Raft;
-use crate::rebuild;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -39,9 +38,6 @@ const ELECTIONS_MAX: usize = 512;
 /// A group that its preferred leader has not formed by then, being dead, is formed by the next
 /// living replica; much later, if that one lives.
 const FORM_AFTER: Duration = Duration::from_secs(1);
-/// A replica that came later and hears of no leader for so long asks the others whether its vote is
-/// needed.
-const ASK_OTHERS_AFTER: Duration = Duration::from_secs(1);
 
 struct Leaderless {
     since: Instant,
@@ -110,18 +106,7 @@ async fn look(
     let all_led = without.is_empty();
     for group in without {
         let waits = group.guard.keeps_promise();
-        let may_stand = waits || group.may_stand();
-        let may_be_needed = !may_stand && group.guard.should_ask();
-        if !may_stand && !may_be_needed {
-            continue;
-        }
-        if may_be_needed {
-            let state = leaderless.remove(&group.id);
-            let state = state.unwrap_or_else(|| Leaderless::since(now));
-            if now.duration_since(state.since) >= ASK_OTHERS_AFTER {
-                tokio::spawn(rebuild::ask_for_vote(shared.clone(), group.clone()));
-            }
-            still.insert(group.id, state);
+        if !waits && !group.may_stand() {
             continue;
         }
         // Also where it has heard of a leader, which may have died before it sent an entry.

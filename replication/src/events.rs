@@ -369,4 +369,10 @@ impl Outside<ReplyTo> for Hands<'_> {
         };
         to.send(answer_to_wire(answer, is_read));
     }
+
+    fn revoke_lease(&mut self, leader: BrokerId) -> Option<Instant> {
+        // Only the leaders of partitions rely on broker leases.
+        self.group.machine.log()?;
+        self.group.context.transport.leases.revoke(leader)
+    }
 }

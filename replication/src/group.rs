@@ -222,11 +222,11 @@ impl Group {
         self.founders.first().copied()
     }
 
-    /// Whether this replica may vote. One that came later may once its own log says
-    /// that it is a voter.
+    /// Whether this replica may vote. One that was added to the group may once its log has reached
+    /// its floor.
     pub fn may_vote(&self) -> bool {
-        if self.guard.is_joining() && self.is_voter(self.context.broker) {
-            self.guard.end();
+        if self.guard.is_joining() {
+            self.guard.log_reached(self.last_log_id());
         }
         self.guard.may_vote()
     }

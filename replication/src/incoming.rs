@@ -8,12 +8,14 @@ use crate::messages::{
     answer_from_wire, append_from_wire, ballot_from_wire, hand_over_from_wire, offer_from_wire,
 };
 use crate::node::NodeShared;
+use crate::rebuild::ReplicaState;
 use crate::transport::{Handler, ReplyTo};
 use crate::types::*;
 use std::sync::{Arc, Weak};
 use tidelog_proto::peer::{self as wire, message::Body};
 use tidelog_storage::error::StorageError;
 use tidelog_storage::ids::GroupId;
+use tokio::time::Instant;
 
 /// Handles everything except hellos and replies.
 pub struct Incoming {
@@ -45,6 +47,10 @@ impl Handler for Incoming {
                     // It may have been restarted, and lead nothing any more.
                     shared.unsettle();
                 }
+            }
+            Body::RenewLease(_) => {
+                let generation = shared.transport.leases.grant(from, Instant::now());
+                to.send(Body::RenewLeaseReply(wire::RenewLeaseReply { generation }));
             }
             Body::Propose(propose) => metadata_proposal(&shared, propose, to),
             Body::ReadLog(read) => read_log(&shared, GroupId(group), read, to),
@@ -127,7 +133,7 @@ fn for_group(
     to: ReplyTo,
 ) {
     match body {
-        Body::RebuildState(_) => return rebuild_state(group, from, to),
+        Body::RebuildState(request) => return rebuild_state(group, from, request, to),
         Body::Barrier(_) => return barrier(group, to),
         _ => {}
     }
@@ -157,23 +163,18 @@ fn for_group(
     }
 }
 
-/// What a replica that has lost its past has to know. The leader counts it from nothing again.
-fn rebuild_state(group: &Arc<Group>, from: BrokerId, to: ReplyTo) {
-    let may_vote = group.may_vote();
-    let joining = group.guard.is_joining();
-    if !may_vote && !joining {
+/// Reports this replica's state to one that has no state of its own. A leader discards what that
+/// replica has acknowledged before.
+fn rebuild_state(group: &Arc<Group>, from: BrokerId, request: wire::RebuildState, to: ReplyTo) {
+    let phase = group.guard.phase();
+    if phase.is_lost() && !request.accepts_lost {
         let id = group.id.0;
-        return to.refuse(&format!("group {id} takes no part here yet, either"));
+        return to.refuse(&format!("group {id} is being rebuilt here too"));
     }
     group.have(move |raft, hands| {
         raft.forget_follower(hands.now, from, hands);
-        let last = raft.last().as_ref().map(log_id_to_proto);
-        to.send(Body::RebuildStateReply(wire::RebuildStateReply {
-            term: raft.term(),
-            empty: raft.leader().is_none() && raft.end() == 0 && raft.members().configs.is_empty(),
-            log_end: Some(wire::LogEnd { last }),
-            joining,
-        }));
+        let state = ReplicaState::of(raft, hands.group.context.broker, phase);
+        to.send(Body::RebuildStateReply(state.to_wire()));
     });
 }
 
@@ -265,7 +266,14 @@ fn read_log(shared: &Arc<NodeShared>, group: GroupId, read: wire::ReadLog, to: R
                 if matches!(error, StorageError::Corrupt { .. }) {
                     damaged.mend(read.from_offset);
                 }
-                failed(error.to_string())
+                let log_start_offset = match error {
+                    StorageError::OffsetOutOfRange { offset, start, .. } if offset < start => start,
+                    _ => 0,
+                };
+                wire::ReadLogReply {
+                    log_start_offset,
+                    ..failed(error.to_string())
+                }
             }
             Err(error) => failed(error.to_string()),
         };

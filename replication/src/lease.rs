@@ -42,7 +42,8 @@ impl Group {
         let began = Instant::now();
         let is_proven = || {
             let followed = self.look(|raft| raft.followed(Instant::now()));
-            followed.is_some_and(|at| at >= began || at.elapsed() < counts)
+            let age = |at| self.context.transport.interruptions.age(at);
+            followed.is_some_and(|at| at >= began || age(at) < counts)
         };
         let leads = || self.is_leader() && !self.look(|raft| raft.gives_up());
         let heard = Arc::new(Notify::new());
@@ -77,7 +78,16 @@ impl Group {
 
     /// Whether this replica leads in `epoch`, as a majority has confirmed a moment ago.
     pub async fn confirm_leader(self: &Arc<Self>, epoch: i32) -> bool {
-        self.prove_majority(PROOF_LIMIT, COUNTED_ON).await
+        self.confirm_leader_within(epoch, PROOF_LIMIT).await
+    }
+
+    /// As [`Group::confirm_leader`], waiting for the followers no longer than `limit`.
+    pub(crate) async fn confirm_leader_within(
+        self: &Arc<Self>,
+        epoch: i32,
+        limit: Duration,
+    ) -> bool {
+        self.prove_majority(limit, COUNTED_ON).await
             && self.leader() == (Some(self.context.broker), epoch)
     }
 

@@ -17,10 +17,14 @@
 //! their copies down, `metadata_group` opens, forms and proposes to group 0, and `quorum` tells how
 //! far the replicas of the metadata group are. `in_sync` tracks which followers have caught up.
 //!
+//! `log_end` decides whether a replica may report the end of its log, using `broker_lease` and
+//! `interruptions`. `rebuild` restricts replicas that have lost their state or were added later.
+//!
 //! Data goes one way: `broker → replication → storage`.
 
 mod apply;
 mod balance;
+mod broker_lease;
 mod calls;
 mod catch_up;
 mod coming;
@@ -36,9 +40,11 @@ pub mod host;
 pub mod ids;
 mod in_sync;
 mod incoming;
+mod interruptions;
 mod later;
 mod leaders;
 mod lease;
+mod log_end;
 mod log_keeper;
 mod log_store;
 pub mod membership;

@@ -33,6 +33,8 @@ struct Entries {
     queue: VecDeque<RaftEntry>,
     purged: Option<LogId>,
     vote: Option<Vote>,
+    /// Stored with the vote; see `rebuild/join.rs`.
+    floor: Option<LogId>,
     bytes: usize,
     /// While a checkpoint runs, entries above this index must stay, whatever is purged.
     pinned_after: Option<u64>,
@@ -83,6 +85,11 @@ impl Entries {
         self.queue.back().map(|e| e.log_id).or(self.purged)
     }
 
+    /// The journal's form of `vote`.
+    fn vote_record(&self, vote: &Vote) -> Bytes {
+        with_floor(vote_to_bytes(vote), self.floor)
+    }
+
     /// What the journal gets of an entry that it may have already.
     fn record_of(&self, group: GroupId, entry: &RaftEntry) -> Record {
         let index = entry.log_id.index;
@@ -117,6 +124,7 @@ impl GroupLog {
             entries.purged = recovered.applied.map(|(index, term)| log_id(term, index));
             entries.applied = recovered.applied.map_or(0, |(index, _)| index);
             entries.vote = recovered.vote.as_deref().map(vote_from_bytes).transpose()?;
+            entries.floor = recovered.vote.as_deref().and_then(floor_from_bytes);
             for record in recovered.entries {
                 let entry = entry_from_parts(record.index, record.term, record.kind, record.body)?;
                 entries.bytes += entry_bytes(&entry);
@@ -182,7 +190,7 @@ impl GroupLog {
         }
         let mut records = vec![Record::Checkpoint {
             group: self.group,
-            vote: entries.vote.as_ref().map(vote_to_bytes),
+            vote: entries.vote.map(|vote| entries.vote_record(&vote)),
             applied: applied.as_ref().map(position),
             state,
         }];
@@ -339,6 +347,17 @@ impl GroupLog {
         Some(wanted.take_while(fits).cloned().collect())
     }
 
+    /// Whether a vote is stored, and the floor that is stored with it.
+    pub fn floor(&self) -> (bool, Option<LogId>) {
+        let entries = self.entries.lock();
+        (entries.vote.is_some(), entries.floor)
+    }
+
+    /// Stores `floor` with every later vote.
+    pub fn set_floor(&self, floor: LogId) {
+        self.entries.lock().floor = Some(floor);
+    }
+
     /// Journals a vote; `done` runs once it is durable.
     pub fn save_vote(&self, vote: Vote, done: Completion) {
         let mut entries = self.entries.lock();
@@ -346,7 +365,7 @@ impl GroupLog {
             return;
         }
         entries.vote = Some(vote);
-        let vote = vote_to_bytes(&vote);
+        let vote = entries.vote_record(&vote);
         let group = self.group;
         self.journal
             .submit(vec![Record::Vote { group, vote }], Some(done));

@@ -81,6 +81,7 @@ pub struct Partition {
     pub(crate) in_sync: Mutex<Tracker>,
     /// A check of the in-sync replicas is queued.
     pub(crate) is_check_queued: AtomicBool,
+    pub(crate) end_check: Arc<crate::log_end::EndCheck>,
 }
 
 impl Partition {
@@ -319,7 +320,7 @@ impl Partition {
     /// Any other may lack records that were acknowledged long ago: after a start, it has only those
     /// of its last checkpoint.
     pub fn is_abreast(&self) -> bool {
-        self.group.is_abreast()
+        self.group.is_abreast() && self.has_checked_end()
     }
 
     /// `waiter` is notified once after the next change of the high watermark, log start offset or

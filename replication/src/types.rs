@@ -82,7 +82,7 @@ pub enum Reply {
 }
 
 /// An entry's place in a group's log. There is one leader a term, which is Kafka's leader epoch.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogId {
     pub term: u64,
     pub index: u64,
@@ -94,7 +94,7 @@ pub fn end_of(last: Option<LogId>) -> u64 {
 }
 
 /// Whom a replica votes for, or follows.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Hash)]
 pub struct Vote {
     pub term: u64,
     pub node: BrokerId,
@@ -331,6 +331,20 @@ pub fn vote_from_bytes(bytes: &[u8]) -> Result<Vote, Malformed> {
     peer::Vote::decode(bytes)
         .map(|v| vote_from_proto(&v))
         .map_err(|e| Malformed(format!("vote: {e}")))
+}
+
+/// Appends a floor to an encoded vote. Concatenated protobuf messages decode as either of them.
+pub fn with_floor(vote: Bytes, floor: Option<LogId>) -> Bytes {
+    let Some(floor) = floor else { return vote };
+    let floor = Some(log_id_to_proto(&floor));
+    [&vote[..], &peer::VoteFloor { floor }.encode_to_vec()]
+        .concat()
+        .into()
+}
+
+pub fn floor_from_bytes(vote: &[u8]) -> Option<LogId> {
+    let floor = peer::VoteFloor::decode(vote).ok()?.floor?;
+    Some(log_id_from_proto(&floor))
 }
 
 pub fn log_id_to_proto(id: &LogId) -> peer::LogId {

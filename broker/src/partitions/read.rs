@@ -2,7 +2,8 @@
 //!
 //! The log holds committed batches only, so any replica may serve a consumer (KIP-392), and nothing
 //! has to be clamped to a high watermark. But an answer without records says that there are none,
-//! and readers stop at that: a follower gives it only when it is abreast of its leader.
+//! and readers stop at that. A leader gives that response only while it holds a lease, and a follower
+//! only when it has caught up with its leader.
 
 use super::find::{Found, PartitionError, find_partition, find_topic};
 use crate::blocking::blocking;
@@ -10,7 +11,7 @@ use crate::cluster::Cluster;
 use crate::metadata::{MetadataImage, Topic};
 use std::sync::Arc;
 use std::time::Duration;
-use tidelog_replication::BrokerId;
+use tidelog_replication::{BrokerId, Partition};
 use tidelog_storage::error::StorageError;
 use tidelog_storage::log::{INDEX_STEP_MAX, LogRead, PartitionLog, Slice};
 use tokio::sync::Notify;
@@ -122,13 +123,15 @@ pub async fn read(
             available: 0,
             behind: Duration::ZERO,
             answer_now: false,
+            unconfirmed: Vec::new(),
         };
         let is_late = || Instant::now() >= deadline;
         if is_first || is_late() || pass.may_end(wanted, &waiter) {
             is_first = false;
-            let read = pass.read_all(wanted, &waiter);
+            let mut read = pass.read_all(wanted, &waiter);
             let enough = pass.available >= pass.bytes_min(wanted) || wanted.is_empty();
             if enough || pass.answer_now || is_late() {
+                pass.confirm_ends(wanted, &mut read).await;
                 rest(pause_after(pass.behind, cluster.node.journal_load())).await;
                 return (read, waited);
             }
@@ -155,6 +158,15 @@ struct Pass<'a> {
     /// Nothing is waited for: there is an error, a better replica, or a reader that is behind the
     /// segment being written.
     answer_now: bool,
+    /// Partitions that are led here without a lease, and have no records for the reader.
+    unconfirmed: Vec<Unconfirmed>,
+}
+
+struct Unconfirmed {
+    /// Position in the request.
+    position: usize,
+    partition: Arc<Partition>,
+    epoch: i32,
 }
 
 type FoundTopic = Result<Arc<Topic>, PartitionError>;
@@ -212,7 +224,7 @@ impl Pass<'_> {
                 _ => self.topic(one),
             };
             all.push(match &topic {
-                Ok(topic) => self.read(topic, one, waiter),
+                Ok(topic) => self.read(topic, (all.len(), one), waiter),
                 Err(error) => self.failed((*error).into()),
             });
             last = Some((one, topic));
@@ -228,7 +240,12 @@ impl Pass<'_> {
         }
     }
 
-    fn read(&mut self, topic: &Topic, wanted: &Wanted<'_>, waiter: &Arc<Notify>) -> Read {
+    fn read(
+        &mut self,
+        topic: &Topic,
+        (position, wanted): (usize, &Wanted<'_>),
+        waiter: &Arc<Notify>,
+    ) -> Read {
         let found = match find_partition(self.cluster, topic, wanted.partition, wanted.epoch) {
             Ok(found) => found,
             Err(error) => return self.turn_away(topic, wanted.partition, error),
@@ -249,7 +266,38 @@ impl Pass<'_> {
         if !knows_end && read.error.is_none() && read.records.is_empty() {
             return self.turn_away(topic, wanted.partition, PartitionError::NotHere);
         }
+        // OFFSET_OUT_OF_RANGE is a statement about the end too: the reader resets its position.
+        if found.leads && read.records.is_empty() && !found.partition.holds_lease(found.epoch) {
+            self.unconfirmed.push(Unconfirmed {
+                position,
+                partition: found.partition,
+                epoch: found.epoch,
+            });
+        }
         read
+    }
+
+    /// Replaces the empty results of leaders that cannot confirm their leadership with an error.
+    /// Their successors may have acknowledged records that this broker has never seen.
+    async fn confirm_ends(&mut self, wanted: &[Wanted<'_>], reads: &mut [Read]) {
+        if self.unconfirmed.is_empty() {
+            return;
+        }
+        let unconfirmed = std::mem::take(&mut self.unconfirmed);
+        let led: Vec<_> = unconfirmed
+            .iter()
+            .map(|u| (&*u.partition, u.epoch))
+            .collect();
+        let confirmed = self.cluster.node.confirm_leaders(&led).await;
+        for (one, _) in unconfirmed.iter().zip(confirmed).filter(|(_, ok)| !ok) {
+            let wanted = &wanted[one.position];
+            let mut read = match self.topic(wanted) {
+                Ok(topic) => self.turn_away(&topic, wanted.partition, PartitionError::NotHere),
+                Err(error) => self.failed(error.into()),
+            };
+            read.leader.take_if(|(id, _)| *id == self.cluster.id);
+            reads[one.position] = read;
+        }
     }
 
     /// Tells no ends: librdkafka takes a high watermark at its offset for the end, whatever the error.

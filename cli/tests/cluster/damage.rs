@@ -13,7 +13,7 @@ use tidelog_tests::{
     Broker, BrokerId, Cluster, ClusterOptions, bulk, dev, read, segments, topics, wait,
 };
 
-use super::reassignment::reassign_of;
+use super::reassignment::{metadata_voters, reassign_of};
 use super::{RECOVERY_LIMIT, judge};
 
 const STEP: u64 = 300;
@@ -188,6 +188,66 @@ async fn a_damaged_journal_is_told_of_and_never_served() -> Result<()> {
     load.progress(STEP, RECOVERY_LIMIT).await?;
     judge(&cluster, topic, 3, load.finish().await?.history).await?;
     Ok(())
+}
+
+/// The seeds alone are a majority of five voters, and lack what the damaged one committed with the
+/// two that joined later.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rebuild_keeps_the_metadata_that_only_later_voters_have() -> Result<()> {
+    let mut cluster = Cluster::start().await?;
+    cluster.join(4).await?;
+    cluster.join(5).await?;
+    wait::until("five voters", RECOVERY_LIMIT, async || {
+        Ok((metadata_voters(&cluster, 1).await?.len() == 5).then_some(()))
+    })
+    .await?;
+    topics::create(&cluster, "known-to-all", 1, 5).await?;
+    for id in [2, 3] {
+        cluster.broker_mut(id).kill()?;
+    }
+    let exists = async |cluster: &Cluster, broker| {
+        let topics = topics::metadata(cluster, broker, "kept").await?.topics;
+        anyhow::Ok((topics[0].partitions.len() == 1).then_some(()))
+    };
+    let create = ["topic", "create", "kept", "-p", "1", "-r", "3"];
+    wait::until("the topic is created", RECOVERY_LIMIT, async || {
+        // The controller may be among the dead, and an attempt may have an unknown outcome.
+        let _ = cluster.command(&create);
+        exists(&cluster, 1).await
+    })
+    .await?;
+    for id in [1, 4, 5] {
+        cluster.broker_mut(id).kill()?;
+    }
+    let (path, at) = middle_of_the_journal(cluster.broker(1))?;
+    flip(&path, at)?;
+
+    let before = printed_bytes(cluster.broker(1));
+    for id in 1..=3 {
+        cluster.start_one(id)?;
+    }
+    wait::until("the rebuild waits or ends", RECOVERY_LIMIT, async || {
+        let log = fs::read_to_string(&cluster.broker(1).log_path)?;
+        let outcomes = ["still being rebuilt", "rebuilt from the other replicas"];
+        Ok(outcomes
+            .iter()
+            .find(|o| log[before..].contains(*o))
+            .map(drop))
+    })
+    .await?;
+    cluster.start_all().await?;
+    for broker in 1..=5 {
+        let what = format!("broker {broker} has the topic");
+        wait::until(&what, RECOVERY_LIMIT, async || {
+            exists(&cluster, broker).await
+        })
+        .await?;
+    }
+    let marker = cluster.broker(1).data_dir.join("journal.rebuild");
+    wait::until("the rebuild ends", RECOVERY_LIMIT, async || {
+        Ok((!marker.exists()).then_some(()))
+    })
+    .await
 }
 
 /// Two replicas are a majority together only. The one that has lost its past votes for the other,

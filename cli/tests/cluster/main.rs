@@ -61,6 +61,7 @@ mod secured;
 mod share_client;
 mod share_fetch;
 mod share_groups;
+mod stale_replicas;
 mod streams_groups;
 mod text_files;
 mod tls;

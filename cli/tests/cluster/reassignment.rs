@@ -104,7 +104,7 @@ pub async fn unregister(cluster: &Cluster, asked: BrokerId, id: BrokerId) -> Res
 }
 
 /// The voters of the metadata group, in order.
-async fn metadata_voters(cluster: &Cluster, asked: BrokerId) -> Result<Vec<i32>> {
+pub async fn metadata_voters(cluster: &Cluster, asked: BrokerId) -> Result<Vec<i32>> {
     let partition = vec![PartitionData::default()];
     let topic = TopicData::default().with_topic_name(topic_name("__cluster_metadata"));
     let request =
@@ -116,7 +116,7 @@ async fn metadata_voters(cluster: &Cluster, asked: BrokerId) -> Result<Vec<i32>>
     Ok(voters.map(|v| v.replica_id.0).collect())
 }
 
-async fn moved(cluster: &Cluster, asked: BrokerId) -> Result<()> {
+pub async fn moved(cluster: &Cluster, asked: BrokerId) -> Result<()> {
     wait::until("all moves", RECOVERY_LIMIT, async || {
         Ok(under_way(cluster, asked).await?.is_empty().then_some(()))
     })

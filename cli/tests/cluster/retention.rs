@@ -14,7 +14,9 @@ use tidelog_tests::keyed::{Writer, batch};
 use tidelog_tests::produce::produce;
 use tidelog_tests::read::{fetch, topic_name};
 use tidelog_tests::wire::Wire;
-use tidelog_tests::{Broker, Cluster, ClusterOptions, segments, topics, wait};
+use tidelog_tests::{Broker, Cluster, ClusterOptions, dev, segments, topics, wait};
+
+use super::reassignment::{moved, reassign_of};
 
 const LIMIT: Duration = Duration::from_secs(30);
 
@@ -222,4 +224,47 @@ async fn settings_of_a_topic_hold_from_the_next_batch_on() -> Result<()> {
     answered(&cluster, topic, now_ms(), NOT_ENOUGH_REPLICAS).await?;
     alter(&cluster, topic, "min.insync.replicas", "2").await?;
     answered(&cluster, topic, now_ms(), 0).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reassignment_ends_although_retention_overtakes_its_snapshot() -> Result<()> {
+    let mut cluster = start().await?;
+    let topic = "overtaken";
+    topics::create(&cluster, topic, 1, 1).await?;
+    let mut writer = Writer::new(topic);
+    write(&cluster, &mut writer, 24, now_ms()).await?;
+    let source = topics::leader_of(&cluster, topic, 0).await?;
+    let target = 1 + source % 3;
+    // After a clean stop the Raft log is empty, so a new replica needs a snapshot.
+    cluster.broker_mut(source).stop().await?;
+    cluster.restart(source).await?;
+    let throttle = "replication.throttled.rate=500000";
+    cluster.command(&["broker", "alter", &target.to_string(), "--set", throttle])?;
+
+    ensure!(reassign_of(&cluster, source, topic, &[(0, Some(vec![target]))]).await? == [0]);
+    files_become(cluster.broker(target), topic, |count| count > 0).await?;
+    cluster.broker(target).pause()?;
+    let retention = "retention.bytes=1500000";
+    let bootstrap = cluster.broker(source).kafka.to_string();
+    let args = [
+        "topic", "alter", topic, "--config", retention, "-b", &bootstrap,
+    ];
+    wait::until("retention is changed", LIMIT, async || {
+        Ok(dev::run(&args)?.status.success().then_some(()))
+    })
+    .await?;
+    files_become(cluster.broker(source), topic, |count| count <= 3).await?;
+    cluster.broker(target).resume()?;
+
+    moved(&cluster, target).await?;
+    write(&cluster, &mut writer, 1, now_ms()).await?;
+    let mut wire = Wire::connect(cluster.broker(target).kafka).await?;
+    let data = fetch(&mut wire, topic, 0, 95).await?;
+    ensure!(
+        data.error_code == 0 && data.log_start_offset >= 88,
+        "{}",
+        data.error_code
+    );
+    ensure!(data.high_watermark >= 100 && data.records.is_some_and(|r| !r.is_empty()));
+    Ok(())
 }

@@ -10,7 +10,7 @@ use crate::lease::COUNTED_ON;
 use crate::log_store::GroupLog;
 use crate::partition::{Partition, PartitionSpec};
 use crate::raft::members::GroupMembership;
-use crate::rebuild;
+use crate::rebuild::{self, Guard};
 use crate::state_machine::{GroupMachine, Machine, decode_group_state};
 use crate::types::*;
 use bytes::Bytes;
@@ -153,13 +153,14 @@ impl Node {
             mending: AtomicBool::new(false),
             in_sync: Default::default(),
             is_check_queued: AtomicBool::new(false),
+            end_check: Arc::default(),
         });
         self.shared
             .partitions
             .write()
             .insert(group.id, partition.clone());
         partition.queue_in_sync_check();
-        if group.guard.is_lost() {
+        if group.guard.phase().needs_survey() {
             let stop = self.stop.subscribe();
             tokio::spawn(rebuild::run(self.shared.clone(), group, stop));
         } else if is_first {
@@ -303,8 +304,13 @@ pub(crate) fn start_group(
             .write()
             .insert(id, (log.clone(), machine.clone()));
     }
-    let mut guard = shared.rebuild.guard(&members);
-    if (has_past || guard.is_lost()) && members.replicas.len() > 1 {
+    let mut guard = Guard::new(shared.rebuild.phase(id, context.broker, &members, &log));
+    // The replicas may be outdated, and `seed.brokers` does not name the voters that joined later.
+    let (vote, ..) = log.found();
+    let may_have_followed = members.replicas.len() > 1
+        || guard.is_lost()
+        || vote.is_some_and(|vote| vote.node != context.broker);
+    if (has_past || guard.is_lost()) && may_have_followed {
         guard = guard.promised_until(shared.transport.started() + COUNTED_ON);
     }
     let group = Group::new(id, log, machine, members, guard, context.clone());

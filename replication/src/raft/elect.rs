@@ -6,7 +6,7 @@ use crate::types::{LogId, Vote};
 use tokio::time::Instant;
 
 /// What a candidate asks the others.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Hash)]
 pub struct Ballot {
     pub vote: Vote,
     /// The end of its log.
@@ -19,21 +19,22 @@ pub struct Ballot {
 
 /// A candidate's elections. The others may take longer to answer than it takes until this replica
 /// asks again, so that one does not end the other.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Standing {
-    question: Option<Round>,
-    election: Option<Round>,
+    pub(super) question: Option<Round>,
+    pub(super) election: Option<Round>,
     /// Somebody has said no since it last asked.
     is_refused: bool,
 }
 
 /// Who has agreed to one ballot.
-struct Round {
-    request: u64,
-    term: u64,
+#[derive(Clone)]
+pub(super) struct Round {
+    pub(super) request: u64,
+    pub(super) term: u64,
     /// This replica's own vote is durable.
-    has_voted: bool,
-    voters: Vec<BrokerId>,
+    pub(super) has_voted: bool,
+    pub(super) voters: Vec<BrokerId>,
 }
 
 impl Standing {
@@ -49,6 +50,7 @@ impl<A> Raft<A> {
     /// Stands for election, if the others would vote for it. Not while its last vote waits for the
     /// disk: that election would be given up for one that waits longer.
     pub fn ask_around(&mut self, now: Instant, out: &mut impl Outside<A>) {
+        self.leave_lease(out);
         if !self.promised(now) && self.written >= self.vote_write {
             self.ask_for_votes(now, false, true, out);
         }
@@ -136,6 +138,9 @@ impl<A> Raft<A> {
         from: A,
         out: &mut impl Outside<A>,
     ) {
+        if !ballot.as_heir {
+            self.leave_lease(out);
+        }
         let keeps_promise = !ballot.as_heir && (self.promised(now) || self.is_followed(now, LEASE));
         let same = (ballot.vote.term, ballot.vote.node) == (self.vote.term, self.vote.node);
         let is_free = ballot.vote.term > self.vote.term || same && !self.vote.committed;

@@ -17,7 +17,7 @@ pub struct Append {
 }
 
 /// What a leader offers in place of a log that it has forgotten.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Hash)]
 pub struct CopyOf {
     /// The last entry that is in it.
     pub last: LogId,
@@ -60,7 +60,16 @@ impl<A> Raft<A> {
         }
         self.role = Role::Following;
         self.heard = Some(now);
+        self.lease_holder = Some(vote.node);
         true
+    }
+
+    /// Leaves the leader's broker lease before taking part in an election. The last renewal binds
+    /// this replica like a message from the leader; later renewals do not.
+    pub(super) fn leave_lease(&mut self, out: &mut impl Outside<A>) {
+        if let Some(leader) = self.lease_holder.take() {
+            self.heard = self.heard.max(out.revoke_lease(leader));
+        }
     }
 
     /// Whether the leader that this replica heard last may count on it, whatever later terms this
@@ -132,7 +141,7 @@ impl<A> Raft<A> {
         self.take(entries, out);
     }
 
-    fn truncate(&mut self, end: u64, out: &mut impl Outside<A>) {
+    pub(super) fn truncate(&mut self, end: u64, out: &mut impl Outside<A>) {
         assert!(end >= self.committed, "what is committed stays");
         self.terms.truncate(end);
         self.memberships.truncate(end);
@@ -165,7 +174,9 @@ impl<A> Raft<A> {
         }
         let here = self.terms.at(copy.last.index);
         if here.is_some_and(|term| term != copy.last.term) {
-            self.truncate(self.committed, out);
+            // Only the entries from the conflict on are known not to be committed. After a restart
+            // the commit index is that of the last checkpoint, and says nothing about the others.
+            self.truncate(copy.last.index, out);
         }
         self.copying = Some(from);
         true
@@ -179,14 +190,7 @@ impl<A> Raft<A> {
         } else {
             self.terms.begin_with(last);
         }
-        let newest = self.memberships.newest().clone();
-        self.memberships = super::Memberships::new(copy.members);
-        if newest
-            .log_id
-            .is_some_and(|id| id.index > last.index && id.index < self.end())
-        {
-            self.memberships.push(newest);
-        }
+        self.memberships.install(copy.members, last.index + 1);
         self.commit_to(last.index + 1);
         if let Some(from) = self.copying.take() {
             out.answer(from, Answer::Copied(self.vote));
@@ -207,6 +211,7 @@ impl<A> Raft<A> {
             return false;
         }
         self.heard = None;
+        self.lease_holder = None;
         if to == self.me {
             self.heir_from = Some(end_of(last));
             self.inherit(now, out);

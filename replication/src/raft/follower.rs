@@ -9,7 +9,7 @@ use tokio::time::Instant;
 const UNDER_WAY_MAX: usize = 32;
 
 /// A follower or learner, as its leader knows it.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Follower {
     pub id: BrokerId,
     /// It has the leader's log up to this end.
@@ -27,10 +27,10 @@ pub struct Follower {
     pub(super) untold: Option<Instant>,
     /// How often it has refused in a row.
     refusals: u32,
-    under_way: VecDeque<Asked>,
+    pub(super) under_way: VecDeque<Asked>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Pace {
     /// There is no connection to it.
     Away,
@@ -42,11 +42,11 @@ pub(super) enum Pace {
 }
 
 /// A message that is not answered yet.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Asked {
-    request: u64,
+    pub(super) request: u64,
     /// Where its entries begin and end.
-    entries: (u64, u64),
+    pub(super) entries: (u64, u64),
     sent: Instant,
 }
 
@@ -127,8 +127,9 @@ impl Follower {
         self.pace = Pace::Flowing;
     }
 
-    /// Its log is another one where the entries should begin; it ends with `last`, if that is told.
-    pub(super) fn lacks(&mut self, asked: &Asked, last: Option<LogId>) {
+    /// The follower's log differs where the entries should begin. It ends with `last`, if the
+    /// follower reports that. The leader can send entries from index `oldest` on.
+    pub(super) fn lacks(&mut self, asked: &Asked, last: Option<LogId>, oldest: u64) {
         let (from, _) = asked.entries;
         self.heard = self.heard.max(Some(asked.sent));
         if from <= self.matched {
@@ -136,8 +137,10 @@ impl Follower {
             self.matched = 0;
         }
         let known = last.map(|last| last.index + 1).filter(|end| *end < from);
-        // Where it is longer, and where older builds do not tell, half of the rest is left each time.
-        let halfway = || self.matched.midpoint(from.saturating_sub(1));
+        // Otherwise bisect the entries that the leader still has. Only a conflict at the oldest of
+        // them leads to a snapshot.
+        let previous = from.saturating_sub(1);
+        let halfway = || self.matched.max(oldest).min(previous).midpoint(previous);
         let next = known.unwrap_or_else(halfway);
         self.ask_anew(next);
     }

@@ -11,11 +11,12 @@ use tidelog_storage::defect::Defect;
 use tokio::time::Instant;
 
 /// A leader's state.
+#[derive(Clone)]
 pub(super) struct Lead {
     /// How far its own log is durable.
     reached: u64,
     /// The entry that it began with: once that is committed, all before it is.
-    first: u64,
+    pub(super) first: u64,
     /// It gives up its leadership, and writes no more.
     gives_up: bool,
     followers: Vec<Follower>,
@@ -36,6 +37,8 @@ pub enum Refused {
     IsChanging,
     #[error("the members cannot change like that")]
     NoChange,
+    #[error("a leader transfers leadership before it is removed")]
+    RemovesLeader,
 }
 
 impl<A> Raft<A> {
@@ -83,12 +86,18 @@ impl<A> Raft<A> {
 
     fn write(&mut self, now: Instant, payloads: Vec<Payload>, out: &mut impl Outside<A>) {
         let (term, first) = (self.vote.term, self.end());
+        let changes_members = matches!(payloads[..], [Payload::Membership(_)]);
         let entry = |(payload, index)| RaftEntry {
             log_id: LogId { term, index },
             payload,
         };
         let entries = payloads.into_iter().zip(first..).map(entry).collect();
         self.take(entries, out);
+        if changes_members {
+            // A removed voter must not receive its removal. It would never campaign again, and with
+            // the longer log it would refuse the replicas that still need its vote.
+            self.meet_members();
+        }
         let end = self.end();
         self.once_written(now, Then::Reach(end), out);
         self.send_all(now, out);
@@ -116,7 +125,8 @@ impl<A> Raft<A> {
     ///
     /// # Errors
     /// While the last ones are not committed, nor an entry of this leader: another one may have
-    /// changed them.
+    /// changed them. Also when the change would remove this leader, which could then be the only
+    /// replica with the entry, and unable to campaign.
     pub fn change_members(
         &mut self,
         now: Instant,
@@ -128,11 +138,10 @@ impl<A> Raft<A> {
             return Err(Refused::IsChanging);
         }
         let next = self.members().after(change).ok_or(Refused::NoChange)?;
-        let next = vec![Payload::Membership(next.into())];
-        let written = self.propose(now, next, out)?;
-        self.meet_members();
-        self.send_all(now, out);
-        Ok(written)
+        if !next.is_voter(self.me) {
+            return Err(Refused::RemovesLeader);
+        }
+        self.propose(now, vec![Payload::Membership(next.into())], out)
     }
 
     /// Hands leadership to `to`. From then on this replica writes nothing, and knows of no majority
@@ -281,13 +290,13 @@ impl<A> Raft<A> {
             _ => {}
         }
         let at = self.position(from)?;
-        let end = self.end();
+        let (oldest, end) = (self.terms.first_index() + 1, self.end());
         let follower = &mut self.followers_mut()[at];
         let asked = follower.take_asked(request)?;
         match answer {
             Answer::Appended => follower.has(&asked),
             Answer::Copied(_) => follower.has_copied(&asked),
-            Answer::Conflict(last) => follower.lacks(&asked, last),
+            Answer::Conflict(last) => follower.lacks(&asked, last, oldest),
             Answer::Outvoted(_) | Answer::Refused(_) | Answer::Voted { .. } => {
                 return Some(follower.refuses(end));
             }
@@ -318,11 +327,6 @@ impl<A> Raft<A> {
             self.commit_to(end);
             for follower in self.followers_mut() {
                 follower.untold.get_or_insert(now);
-            }
-            if self.members_are_committed() && !self.members().is_voter(self.me) {
-                // It has led until others could.
-                self.vote.committed = false;
-                self.role = Role::Following;
             }
         }
     }
@@ -404,10 +408,20 @@ impl<A> Raft<A> {
     /// When a majority last followed this leader for certain; `None` where it does not lead, and once
     /// it gives up.
     pub fn followed(&self, now: Instant) -> Option<Instant> {
+        self.followed_with(now, |_, heard| heard)
+    }
+
+    /// As [`Raft::followed`], where `extend` moves the time of a follower's last response forward to
+    /// the last renewal of a broker lease that covers it.
+    pub fn followed_with(
+        &self,
+        now: Instant,
+        extend: impl Fn(BrokerId, Instant) -> Instant,
+    ) -> Option<Instant> {
         let lead = self.lead_ref().filter(|lead| !lead.gives_up)?;
         let heard = |node: BrokerId| match node == self.me {
             true => Some(now),
-            false => lead.follower(node)?.heard,
+            false => Some(extend(node, lead.follower(node)?.heard?)),
         };
         self.members().majority_has(heard).flatten()
     }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The members that one entry names.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct Membership {
     /// The sets of voters: one, or two while they change (joint consensus); none before the group is
     /// formed. Each has to agree.
@@ -87,7 +87,7 @@ impl Membership {
 }
 
 /// Members and the entry that names them.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct GroupMembership {
     /// `None` before the group is formed.
     pub log_id: Option<LogId>,
@@ -96,7 +96,7 @@ pub struct GroupMembership {
 
 /// The members that a log has named: the last ones count, committed or not. Those before are kept as
 /// long as their successors may be removed from the log.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Hash)]
 pub struct Memberships(Vec<GroupMembership>);
 
 impl Memberships {
@@ -123,6 +123,26 @@ impl Memberships {
         let is_gone = |m: &GroupMembership| m.log_id.is_some_and(|id| id.index >= end);
         while self.0.len() > 1 && is_gone(self.newest()) {
             self.0.pop();
+        }
+    }
+
+    /// A snapshot with `members` replaces the entries before `end`. Every later membership stays,
+    /// because truncating the newest makes its predecessor the effective one.
+    pub fn install(&mut self, members: GroupMembership, end: u64) {
+        self.0
+            .retain(|m| m.log_id.is_some_and(|id| id.index >= end));
+        self.0.insert(0, members);
+    }
+
+    /// The latest membership that is known to be committed, given the commit index, and the one
+    /// after it. A leader appends a membership only when the previous one is committed.
+    pub fn committed_and_pending(
+        &self,
+        committed: u64,
+    ) -> (&GroupMembership, Option<&GroupMembership>) {
+        match &self.0[..] {
+            [.., previous, newest] if !self.are_before(committed) => (previous, Some(newest)),
+            _ => (self.newest(), None),
         }
     }
 

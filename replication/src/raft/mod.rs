@@ -2,7 +2,7 @@
 //!
 //! Nothing here waits, looks at a clock, or touches a disk or a socket: [`Outside`] does that, at
 //! once and in order, and tells what comes of it. So a group costs a few hundred bytes and no task,
-//! and whole clusters of them run in a test (`tests/`).
+//! and whole clusters of them run in a test (`tests/`), or in the model checker (`model/`).
 //!
 //! `follow` is the follower's part, `elect` the candidate's and the voter's, `lead` the leader's, who
 //! knows of each other replica what `follower` says. `terms` is what is known of the log, [`members`]
@@ -65,7 +65,7 @@ pub enum Sent {
 }
 
 /// An answer to another replica.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Answer {
     /// All entries of the request, and those before, are durable here.
     Appended,
@@ -99,9 +99,15 @@ pub trait Outside<A> {
     /// Offers what was applied in place of the log up to the returned entry; how it was not sent, else.
     fn offer_copy(&mut self, to: BrokerId, request: u64, vote: Vote) -> Result<LogId, Sent>;
     fn answer(&mut self, to: A, answer: Answer);
+    /// Withdraws this replica from the lease that its broker grants to the broker of `leader`
+    /// (`broker_lease.rs`). Returns when that lease was last renewed, if it ever was.
+    fn revoke_lease(&mut self, _leader: BrokerId) -> Option<Instant> {
+        None
+    }
 }
 
 /// What is done once all that was begun before is durable.
+#[derive(Clone)]
 enum Then<A> {
     Answer(A, Answer),
     /// This replica's vote for itself, in a term.
@@ -110,6 +116,7 @@ enum Then<A> {
     Reach(u64),
 }
 
+#[derive(Clone)]
 enum Role {
     Following,
     Standing(elect::Standing),
@@ -117,6 +124,7 @@ enum Role {
 }
 
 /// One replica's state.
+#[derive(Clone)]
 pub struct Raft<A> {
     me: BrokerId,
     vote: Vote,
@@ -126,6 +134,8 @@ pub struct Raft<A> {
     role: Role,
     /// When the leader that the vote names was heard last.
     heard: Option<Instant>,
+    /// The leader whose broker lease covers this replica.
+    lease_holder: Option<BrokerId>,
     /// How much a follower must have applied to be abreast of that leader, once it was told.
     abreast_from: Option<u64>,
     /// When it last gave its vote to another.
@@ -164,6 +174,7 @@ impl<A> Raft<A> {
             memberships,
             role: Role::Following,
             heard: None,
+            lease_holder: None,
             abreast_from: None,
             gave_vote: None,
             heir_from: None,
@@ -220,6 +231,11 @@ impl<A> Raft<A> {
     /// Whether a majority is known to have the newest members.
     pub fn members_are_committed(&self) -> bool {
         self.memberships.are_before(self.committed)
+    }
+
+    /// The latest membership that is known to be committed, and the one after it.
+    pub fn committed_and_pending_members(&self) -> (&GroupMembership, Option<&GroupMembership>) {
+        self.memberships.committed_and_pending(self.committed)
     }
 
     /// The entries before `index` are gone from memory.

@@ -3,7 +3,7 @@
 use crate::types::LogId;
 
 /// The terms of a log's entries, as far back as they are known: a run for each term.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, Hash)]
 pub struct Terms {
     /// `(first index, term)`, in order.
     runs: Vec<(u64, u64)>,
@@ -25,6 +25,11 @@ impl Terms {
     /// One past the last index.
     pub fn end(&self) -> u64 {
         self.end
+    }
+
+    /// The lowest index whose term is remembered; 0 for an empty log.
+    pub fn first_index(&self) -> u64 {
+        self.runs.first().map_or(0, |(first, _)| *first)
     }
 
     pub fn last(&self) -> Option<LogId> {

@@ -20,8 +20,10 @@ pub use reply::ReplyTo;
 use secure::Door;
 pub use secure::{PeerKeys, PeerTls};
 
+use crate::broker_lease::BrokerLeases;
 use crate::host::Host;
 use crate::ids::BrokerId;
+use crate::interruptions::Interruptions;
 use crate::throttle::Throttle;
 use parking_lot::RwLock;
 use std::collections::{BTreeSet, HashMap};
@@ -102,6 +104,8 @@ pub struct Transport {
     door: Door,
     /// Holds back what learners copy.
     pub throttle: Throttle,
+    pub leases: BrokerLeases,
+    pub interruptions: Interruptions,
     pub bytes_in: AtomicU64,
     pub bytes_out: AtomicU64,
 }
@@ -124,7 +128,10 @@ impl Transport {
         timing: Timing,
         tls: Option<PeerTls>,
     ) -> Arc<Transport> {
+        let started_at = UNIX_EPOCH.elapsed().unwrap_or_default();
         Arc::new(Transport {
+            leases: BrokerLeases::new(started_at.as_nanos() as u64),
+            interruptions: Interruptions::new(&host, timing.heartbeat),
             refusals: Refusals::new(&identity),
             door: Door::new(tls),
             identity,
@@ -134,7 +141,7 @@ impl Transport {
             timing,
             host,
             started: Instant::now(),
-            started_at: UNIX_EPOCH.elapsed().unwrap_or_default(),
+            started_at,
             throttle: Throttle::default(),
             peers: RwLock::default(),
             expected: RwLock::default(),

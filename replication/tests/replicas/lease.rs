@@ -76,3 +76,21 @@ fn a_leader_that_hands_over_counts_on_no_answer_from_before() {
         member.stop();
     }
 }
+
+#[test]
+fn a_consumer_that_polls_an_idle_partition_does_not_wake_its_replicas() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let seeds = seeds(3);
+    let [first, second, third] = [1, 2, 3].map(|id| Member::start(dir.path(), id, &seeds));
+    until("a write", || first.write(9).is_some());
+    let Role::Leader { epoch, .. } = first.replica.role() else {
+        panic!("it leads");
+    };
+    until("the followers are idle under a valid lease", || {
+        first.confirm_end(epoch) && second.rests() && third.rests()
+    });
+    second.crash();
+    third.crash();
+    until("the lease expires", || !first.confirm_end(epoch));
+    first.stop();
+}

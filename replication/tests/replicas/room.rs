@@ -389,6 +389,13 @@ impl Member {
         runtime.is_some_and(|r| r.block_on(self.replica.confirm_leader(epoch)))
     }
 
+    /// As a fetch that finds no records confirms it.
+    pub fn confirm_end(&self, epoch: i32) -> bool {
+        let led = [(&*self.replica, epoch)];
+        let runtime = self.runtime.as_ref();
+        runtime.is_some_and(|r| r.block_on(self.node.confirm_leaders(&led)) == [true])
+    }
+
     pub fn end(&self) -> i64 {
         self.replica.log().log_end_offset()
     }

@@ -58,6 +58,23 @@ impl PartitionLog {
         Ok((self.log_end_offset(), state.end_offset))
     }
 
+    /// During a catch-up: retention has deleted the records below `offset` on another replica.
+    /// Deletes them here too, and continues at `offset` if the log ends before it. Returns the end
+    /// of the log.
+    ///
+    /// # Errors
+    /// [`StorageError::DiskFull`]: the same call may be made again. I/O errors.
+    pub fn skip_deleted(&self, offset: Offset) -> Result<Offset, StorageError> {
+        if offset <= self.log_end_offset() {
+            self.set_log_start_offset(offset)?;
+        } else {
+            let _there = self.presence.hold()?;
+            let _swap = self.swap_lock.lock();
+            self.restart_at(&mut self.writer.lock(), offset)?;
+        }
+        Ok(self.log_end_offset())
+    }
+
     /// Whether the other log may have dropped tombstones and markers that this one has not seen,
     /// for records that it still has: its segments have to be compared first
     /// ([`PartitionLog::refresh`]).
@@ -209,6 +226,8 @@ impl PartitionLog {
             writer.open = OpenTransactions::of(&writer.producers);
             self.publish_open(&writer.open);
             writer.epochs = state.epochs();
+            // The log may start after the manifest's start: see `skip_deleted`.
+            writer.epochs.trim_front(self.log_start_offset());
             writer.shares = shares;
             writer.epochs_dirty.store(true, Ordering::Release);
         }

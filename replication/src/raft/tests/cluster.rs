@@ -3,10 +3,12 @@
 use super::super::members::Change;
 use super::super::{Answer, Ask, CopyOf};
 use super::node::{Effect, Node};
+use crate::broker_lease::BrokerLeases;
 use crate::ids::BrokerId;
 use crate::lease::COUNTED_ON;
 use crate::types::{Command, Payload, RaftEntry, Vote, end_of};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -14,10 +16,10 @@ const FOUNDERS: i32 = 3;
 const NODES: i32 = 5;
 
 /// A generator of numbers that are the same in every run.
-struct Numbers(u64);
+pub struct Numbers(pub u64);
 
 impl Numbers {
-    fn below(&mut self, limit: u64) -> u64 {
+    pub fn below(&mut self, limit: u64) -> u64 {
         self.0 = self
             .0
             .wrapping_mul(6_364_136_223_846_793_005)
@@ -25,12 +27,13 @@ impl Numbers {
         (self.0 >> 33) % limit.max(1)
     }
 
-    fn one_in(&mut self, times: u64) -> bool {
+    pub fn one_in(&mut self, times: u64) -> bool {
         self.below(times) == 0
     }
 }
 
-enum Packet {
+#[derive(Clone)]
+pub enum Packet {
     Ask(u64, Ask),
     Offer(u64, Vote, CopyOf),
     Answer(u64, Answer),
@@ -72,6 +75,9 @@ impl Cluster {
             proposed: 0,
             shows: std::env::var("RAFT_SHOW").is_ok(),
         };
+        for node in cluster.nodes.values_mut() {
+            node.hands.leases = Some(Arc::new(BrokerLeases::new(0)));
+        }
         let founders: Vec<BrokerId> = ids().filter(|id| id.0 <= FOUNDERS).collect();
         for id in &founders {
             if *id == founders[0] || cluster.numbers.one_in(2) {
@@ -169,7 +175,10 @@ impl Cluster {
     /// While a leader counts on its followers, nobody else leads.
     fn check_leases(&self) {
         for (id, node) in &self.nodes {
-            let counts = node.raft.is_followed(self.now, COUNTED_ON);
+            let leases = node.hands.leases.as_ref().expect("leases");
+            let extend = |follower, heard| leases.extend(follower, heard);
+            let followed = node.raft.followed_with(self.now, extend);
+            let counts = followed.is_some_and(|at| self.now - at < COUNTED_ON);
             let later = self
                 .nodes
                 .values()
@@ -255,10 +264,21 @@ impl Cluster {
         self.missed.insert(id, missed);
         let node = self.nodes.remove(&id).expect("a node");
         let numbers = &mut self.numbers;
-        let node = node.crash(self.now, |lost| numbers.below(lost as u64 + 1) as usize);
+        let mut node = node.crash(self.now, |lost| numbers.below(lost as u64 + 1) as usize);
+        node.hands.leases = Some(Arc::new(BrokerLeases::new(numbers.below(1 << 30))));
         self.nodes.insert(id, node);
         self.copies.retain(|(to, _)| *to != id);
         self.calls.retain(|(from, to), _| *from != id && *to != id);
+    }
+
+    /// Renews the broker leases of `leader` with every broker that it is connected to.
+    fn renew_leases(&mut self, leader: BrokerId) {
+        let leases = |id: &BrokerId| self.nodes[id].hands.leases.as_ref().expect("leases");
+        for (_, follower) in self.calls.keys().filter(|(from, _)| *from == leader) {
+            let generation = leases(follower).grant(leader, self.now);
+            leases(&leader).record(*follower, generation, self.now, self.now);
+        }
+        self.check_leases();
     }
 
     fn propose(&mut self, id: BrokerId) {
@@ -314,7 +334,8 @@ impl Cluster {
                 let writes = self.numbers.below(4) as usize;
                 self.with(one, |node, now| node.sync(now, writes));
             }
-            70..80 => self.propose(one),
+            70..76 => self.propose(one),
+            76..80 => self.renew_leases(one),
             80..86 => self.now += Duration::from_millis(self.numbers.below(100)),
             86 | 87 if self.may_vote(one) => {
                 self.with(one, |node, now| node.raft.ask_around(now, &mut node.hands));
@@ -338,13 +359,14 @@ impl Cluster {
             95 | 96 if self.numbers.one_in(3) => self.disconnect(one, other),
             97 => self.connect(one, other),
             98 => self.end_copy(),
+            99 => self.with(one, |node, _| node.checkpoint()),
             _ => {}
         }
     }
 
     fn end_copy(&mut self) {
         if let Some((to, copy)) = self.copies.pop() {
-            self.with(to, |node, _| node.copied(copy));
+            self.with(to, |node, now| node.copied(now, copy));
         }
     }
 

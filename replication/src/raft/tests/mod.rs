@@ -2,8 +2,9 @@
 //! connections break, disks are behind, and replicas crash with what their disks hold.
 
 mod abreast;
-mod cluster;
-mod node;
+pub mod cluster;
+mod leases;
+pub mod node;
 mod standing;
 
 use super::{Answer, Append, Ballot};
@@ -18,7 +19,7 @@ use tokio::time::Instant;
 const STEPS: usize = 2_500;
 
 /// `RAFT_SEED` and `RAFT_SEEDS` choose others, `RAFT_SHOW` prints each step.
-fn number(name: &str, otherwise: u64) -> u64 {
+pub fn number(name: &str, otherwise: u64) -> u64 {
     let given = std::env::var(name).ok();
     given.map_or(otherwise, |text| text.parse().expect("a number"))
 }

@@ -2,8 +2,11 @@
 
 use super::super::members::{GroupMembership, Memberships};
 use super::super::{Answer, Ask, CopyOf, Outside, Raft, Sent, Terms};
+use crate::broker_lease::BrokerLeases;
 use crate::ids::BrokerId;
 use crate::types::{LogId, RaftEntry, Vote, end_of};
+use std::collections::VecDeque;
+use std::sync::Arc;
 use tokio::time::Instant;
 
 /// Where an answer goes: to whom, and to which of its requests.
@@ -11,7 +14,7 @@ pub type To = (BrokerId, u64);
 
 /// What is written to a disk.
 #[derive(Debug, Clone)]
-enum Record {
+pub enum Record {
     Vote(Vote),
     Entries(Vec<RaftEntry>),
     Truncate(u64),
@@ -20,32 +23,79 @@ enum Record {
 }
 
 /// What a core has others do.
+#[derive(Clone)]
 pub enum Effect {
     Ask(BrokerId, u64, Ask),
     Offer(BrokerId, u64, Vote, CopyOf),
     Answer(To, Answer),
 }
 
-pub struct Disk {
-    records: Vec<(u64, Record)>,
-    /// So many of them are durable.
-    synced: usize,
+/// What a replica finds after a crash.
+#[derive(Clone, Default)]
+pub struct Stored {
+    pub vote: Option<Vote>,
+    pub checkpoint: Option<CopyOf>,
+    /// The entries after the checkpoint.
+    pub log: Vec<RaftEntry>,
+}
+
+impl Stored {
+    fn write(&mut self, record: Record) {
+        match record {
+            Record::Vote(vote) => self.vote = Some(vote),
+            Record::Entries(entries) => self.log.extend(entries),
+            Record::Truncate(end) => self.log.retain(|e| e.log_id.index < end),
+            Record::Checkpoint(state) => {
+                self.log.retain(|e| e.log_id.index > state.last.index);
+                self.checkpoint = Some(state);
+            }
+        }
+    }
+
+    pub fn last(&self) -> Option<LogId> {
+        let checkpointed = self.checkpoint.as_ref().map(|state| state.last);
+        self.log.last().map(|entry| entry.log_id).or(checkpointed)
+    }
+
+    /// The membership of the checkpoint, then those in the log.
+    pub fn memberships(&self) -> Memberships {
+        let first = self.checkpoint.as_ref().map(|state| state.members.clone());
+        let mut memberships = Memberships::new(first.unwrap_or_default());
+        for membership in self.log.iter().filter_map(membership_in) {
+            memberships.push(membership);
+        }
+        memberships
+    }
+}
+
+pub fn membership_in(entry: &RaftEntry) -> Option<GroupMembership> {
+    Some(GroupMembership {
+        log_id: Some(entry.log_id),
+        members: entry.members()?.clone(),
+    })
 }
 
 /// The parts of a replica that its core acts through.
+#[derive(Clone)]
 pub struct Hands {
     me: BrokerId,
-    disk: Disk,
+    pub durable: Stored,
+    /// Writes that are not durable yet, with their numbers; 0 where the core expects no completion.
+    pub unsynced: VecDeque<(u64, Record)>,
     /// From the first entry on that is in memory.
-    log: Vec<RaftEntry>,
+    pub log: Vec<RaftEntry>,
+    /// Entries per message.
+    pub batch: usize,
     /// Who can be reached.
     pub reached: Vec<BrokerId>,
     pub effects: Vec<Effect>,
     /// What is applied, and the members by it.
     pub applied: Option<LogId>,
     pub members: GroupMembership,
+    pub leases: Option<Arc<BrokerLeases>>,
 }
 
+#[derive(Clone)]
 pub struct Node {
     pub raft: Raft<To>,
     pub hands: Hands,
@@ -55,64 +105,45 @@ pub struct Node {
 
 impl Node {
     pub fn new(me: BrokerId, now: Instant, is_founder: bool) -> Node {
-        let hands = Hands {
-            me,
-            disk: Disk {
-                records: Vec::new(),
-                synced: 0,
-            },
-            log: Vec::new(),
-            reached: Vec::new(),
-            effects: Vec::new(),
-            applied: None,
-            members: GroupMembership::default(),
-        };
-        Node::start(hands, now, is_founder)
+        Node::start(me, Stored::default(), now, is_founder)
     }
 
     /// Starts again with what the disk has: `kept` of what was not synced.
     pub fn crash(self, now: Instant, kept: impl FnOnce(usize) -> usize) -> Node {
         let mut hands = self.hands;
-        let disk = &mut hands.disk;
-        let kept = disk.synced + kept(disk.records.len() - disk.synced);
-        disk.records.truncate(kept);
-        Node::start(hands, now, self.is_founder)
+        let kept = kept(hands.unsynced.len());
+        for (_, record) in hands.unsynced.drain(..kept) {
+            hands.durable.write(record);
+        }
+        let mut node = Node::start(hands.me, hands.durable, now, self.is_founder);
+        node.hands.batch = hands.batch;
+        node
     }
 
-    fn start(mut hands: Hands, now: Instant, is_founder: bool) -> Node {
-        hands.disk.synced = hands.disk.records.len();
-        hands.log.clear();
-        hands.effects.clear();
-        (hands.applied, hands.members) = (None, GroupMembership::default());
-        let mut vote = None;
-        for (_, record) in &mut hands.disk.records {
-            match record {
-                Record::Vote(saved) => vote = Some(*saved),
-                Record::Entries(entries) => hands.log.extend(entries.iter().cloned()),
-                Record::Truncate(end) => hands.log.retain(|e| e.log_id.index < *end),
-                Record::Checkpoint(copy) => {
-                    hands.log.retain(|e| e.log_id.index > copy.last.index);
-                    hands.applied = Some(copy.last);
-                    hands.members = copy.members.clone();
-                }
-            }
-        }
-        // Of the writes before nobody is told any more.
-        hands.disk.records.iter_mut().for_each(|(io, _)| *io = 0);
-        let mut memberships = Memberships::new(hands.members.clone());
-        for entry in &hands.log {
-            if let Some(members) = entry.members() {
-                memberships.push(GroupMembership {
-                    log_id: Some(entry.log_id),
-                    members: members.clone(),
-                });
-            }
-        }
-        let terms = Terms::new(hands.applied, hands.log.iter().map(|e| e.log_id));
-        let applied = end_of(hands.applied);
+    fn start(me: BrokerId, stored: Stored, now: Instant, is_founder: bool) -> Node {
+        let checkpoint = stored.checkpoint.clone();
+        let applied = checkpoint.as_ref().map(|state| state.last);
+        let terms = Terms::new(applied, stored.log.iter().map(|e| e.log_id));
         Node {
-            raft: Raft::new(hands.me, vote, terms, applied, memberships),
-            hands,
+            raft: Raft::new(
+                me,
+                stored.vote,
+                terms,
+                end_of(applied),
+                stored.memberships(),
+            ),
+            hands: Hands {
+                me,
+                log: stored.log.clone(),
+                durable: stored,
+                unsynced: VecDeque::new(),
+                batch: 3,
+                reached: Vec::new(),
+                effects: Vec::new(),
+                applied,
+                members: checkpoint.map(|state| state.members).unwrap_or_default(),
+                leases: None,
+            },
             started: now,
             is_founder,
         }
@@ -120,31 +151,37 @@ impl Node {
 
     /// So many more writes are durable.
     pub fn sync(&mut self, now: Instant, writes: usize) {
-        let disk = &mut self.hands.disk;
-        disk.synced = (disk.synced + writes).min(disk.records.len());
-        if let Some((io, _)) = disk.records[..disk.synced].last() {
-            let io = *io;
-            self.raft.written(now, io, &mut self.hands);
+        let hands = &mut self.hands;
+        let mut written = 0;
+        for (io, record) in hands.unsynced.drain(..writes.min(hands.unsynced.len())) {
+            hands.durable.write(record);
+            written = written.max(io);
         }
+        self.raft.written(now, written, hands);
     }
 
     pub fn is_synced(&self) -> bool {
-        self.hands.disk.synced == self.hands.disk.records.len()
+        self.hands.unsynced.is_empty()
+    }
+
+    /// Writes a checkpoint of the applied state. After a crash the replica knows no more than that to
+    /// be committed.
+    pub fn checkpoint(&mut self) {
+        if let Some(last) = self.hands.applied {
+            let members = self.hands.members.clone();
+            let record = Record::Checkpoint(CopyOf { last, members });
+            self.hands.unsynced.push_back((0, record));
+        }
     }
 
     /// Has what a leader offered: applied, and durable.
-    pub fn copied(&mut self, copy: CopyOf) {
-        let hands = &mut self.hands;
-        let io = hands.disk.records.last().map_or(0, |(io, _)| *io);
-        hands
-            .disk
-            .records
-            .push((io, Record::Checkpoint(copy.clone())));
-        hands.disk.synced = hands.disk.records.len();
-        hands.applied = Some(copy.last);
-        hands.members = copy.members.clone();
-        hands.log.retain(|e| e.log_id.index > copy.last.index);
-        self.raft.copied(copy, hands);
+    pub fn copied(&mut self, now: Instant, copy: CopyOf) {
+        self.hands.applied = Some(copy.last);
+        self.hands.members = copy.members.clone();
+        self.checkpoint();
+        self.sync(now, usize::MAX);
+        self.hands.log.retain(|e| e.log_id.index > copy.last.index);
+        self.raft.copied(copy, &mut self.hands);
     }
 
     /// The next committed entry that is not applied.
@@ -156,11 +193,8 @@ impl Node {
         let entry = self.hands.log.iter().find(|e| e.log_id.index == next);
         let entry = entry.expect("what is committed is there").clone();
         self.hands.applied = Some(entry.log_id);
-        if let Some(members) = entry.members() {
-            self.hands.members = GroupMembership {
-                log_id: Some(entry.log_id),
-                members: members.clone(),
-            };
+        if let Some(membership) = membership_in(&entry) {
+            self.hands.members = membership;
         }
         Some(entry)
     }
@@ -177,7 +211,7 @@ impl Node {
 
 impl Outside<To> for Hands {
     fn save_vote(&mut self, vote: Vote, io: u64) {
-        self.disk.records.push((io, Record::Vote(vote)));
+        self.unsynced.push_back((io, Record::Vote(vote)));
     }
 
     fn append(&mut self, entries: Vec<RaftEntry>, io: u64) {
@@ -185,19 +219,25 @@ impl Outside<To> for Hands {
             assert_eq!(last.log_id.index + 1, first.log_id.index);
         }
         self.log.extend(entries.iter().cloned());
-        self.disk.records.push((io, Record::Entries(entries)));
+        self.unsynced.push_back((io, Record::Entries(entries)));
     }
 
     fn truncate(&mut self, end: u64) {
         self.log.retain(|e| e.log_id.index < end);
-        let io = self.disk.records.last().map_or(0, |(io, _)| *io);
-        self.disk.records.push((io, Record::Truncate(end)));
+        self.unsynced.push_back((0, Record::Truncate(end)));
     }
 
     fn read(&mut self, from: u64) -> Option<Vec<RaftEntry>> {
         let first = self.log.first()?.log_id.index;
         let skipped = from.checked_sub(first)? as usize;
-        Some(self.log.iter().skip(skipped).take(3).cloned().collect())
+        Some(
+            self.log
+                .iter()
+                .skip(skipped)
+                .take(self.batch)
+                .cloned()
+                .collect(),
+        )
     }
 
     fn send(&mut self, to: BrokerId, request: u64, ask: Ask) -> Sent {
@@ -221,5 +261,9 @@ impl Outside<To> for Hands {
 
     fn answer(&mut self, to: To, answer: Answer) {
         self.effects.push(Effect::Answer(to, answer));
+    }
+
+    fn revoke_lease(&mut self, leader: BrokerId) -> Option<Instant> {
+        self.leases.as_ref()?.revoke(leader)
     }
 }

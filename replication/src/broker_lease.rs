@@ -1,0 +1,177 @@
+//! One lease between two brokers that covers all idle partitions which one leads and the other follows.
+//!
+//! A leader needs a lease to tell a consumer that there are no new records. Renewing it partition by
+//! partition would cost a round of messages for every idle partition that a consumer polls.
+//!
+//! The leader's broker sends `RenewLease`. The follower's broker responds with a *generation*, and
+//! from then on each of its replicas that follows that leader refuses votes for [`LEASE`], as if the
+//! leader had sent it a message. A replica that is asked to vote, or wants to campaign, first *revokes*
+//! its part: it waits out the last renewal, and the generation changes. A renewal therefore covers a
+//! replica only if that replica has responded to the leader since the generation last changed. Elections
+//! are delayed by one lease at most, however often the lease is renewed.
+//!
+//! [`LEASE`]: crate::raft::LEASE
+
+use crate::ids::BrokerId;
+use crate::transport::Transport;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tidelog_proto::peer::{self as wire, message::Body};
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+/// Older builds never respond. No second request goes to a peer within this time.
+const RENEWAL_LIMIT: Duration = Duration::from_secs(1);
+
+/// The leases that this broker grants and holds.
+pub struct BrokerLeases {
+    /// Differs between the processes of a broker, which do not know each other's revocations.
+    first_generation: u64,
+    granted: Mutex<BTreeMap<BrokerId, Granted>>,
+    held: Mutex<BTreeMap<BrokerId, Held>>,
+    /// Notified when a renewal has succeeded or failed.
+    pub renewed: Notify,
+}
+
+#[derive(Clone, Copy)]
+struct Granted {
+    generation: u64,
+    renewed: Instant,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Held {
+    period: Option<Period>,
+    is_renewing: bool,
+}
+
+/// A time in which no replica has left the lease.
+#[derive(Clone, Copy)]
+struct Period {
+    generation: u64,
+    /// When the first response with this generation was received.
+    since: Instant,
+    /// When the request for the last such response was sent.
+    until: Instant,
+}
+
+impl BrokerLeases {
+    pub fn new(first_generation: u64) -> BrokerLeases {
+        BrokerLeases {
+            first_generation,
+            granted: Mutex::default(),
+            held: Mutex::default(),
+            renewed: Notify::new(),
+        }
+    }
+
+    /// Renews the lease of `leader`, and returns its generation.
+    pub fn grant(&self, leader: BrokerId, now: Instant) -> u64 {
+        let mut granted = self.granted.lock();
+        let granted = granted.entry(leader).or_insert(Granted {
+            generation: self.first_generation,
+            renewed: now,
+        });
+        granted.renewed = granted.renewed.max(now);
+        granted.generation
+    }
+
+    /// A replica leaves the lease of `leader`. Returns the time of the last renewal that binds it.
+    pub fn revoke(&self, leader: BrokerId) -> Option<Instant> {
+        let mut granted = self.granted.lock();
+        let granted = granted.get_mut(&leader)?;
+        granted.generation = granted.generation.wrapping_add(1);
+        Some(granted.renewed)
+    }
+
+    /// Records the response of `follower` to a renewal that was `sent`.
+    pub fn record(&self, follower: BrokerId, generation: u64, sent: Instant, now: Instant) {
+        let mut held = self.held.lock();
+        let held = held.entry(follower).or_default();
+        let same = held.period.filter(|period| period.generation == generation);
+        held.period = Some(Period {
+            generation,
+            since: same.map_or(now, |period| period.since),
+            until: sent,
+        });
+    }
+
+    /// The latest time at which a replica on `follower` was bound to its leader here, given that it
+    /// responded to a message that was sent at `heard`.
+    pub fn extend(&self, follower: BrokerId, heard: Instant) -> Instant {
+        let period = self.held.lock().get(&follower).and_then(|held| held.period);
+        let covering = period.filter(|period| period.since < heard);
+        covering.map_or(heard, |period| period.until.max(heard))
+    }
+
+    /// Whether a renewal by `follower` is in flight.
+    pub fn is_renewing(&self, follower: BrokerId) -> bool {
+        let held = self.held.lock();
+        held.get(&follower).is_some_and(|held| held.is_renewing)
+    }
+
+    /// Returns the previous value.
+    fn set_renewing(&self, follower: BrokerId, is_renewing: bool) -> bool {
+        let mut held = self.held.lock();
+        let held = held.entry(follower).or_default();
+        std::mem::replace(&mut held.is_renewing, is_renewing)
+    }
+}
+
+impl Transport {
+    /// Asks `follower` to renew its lease, unless a renewal is in flight or the peer is unreachable.
+    pub fn renew_lease(self: &Arc<Self>, follower: BrokerId) {
+        let Some(peer) = self.peer(follower).filter(|peer| peer.is_alive()) else {
+            return;
+        };
+        if self.leases.set_renewing(follower, true) {
+            return;
+        }
+        let transport = self.clone();
+        tokio::spawn(async move {
+            let sent = Instant::now();
+            let request = Body::RenewLease(wire::RenewLease {});
+            let reply = peer.request(0, request, RENEWAL_LIMIT).await;
+            let leases = &transport.leases;
+            if let Ok(Body::RenewLeaseReply(reply)) = reply {
+                leases.record(follower, reply.generation, sent, Instant::now());
+            }
+            leases.set_renewing(follower, false);
+            leases.renewed.notify_waiters();
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LEADER: BrokerId = BrokerId(1);
+    const FOLLOWER: BrokerId = BrokerId(2);
+
+    #[test]
+    fn a_renewal_covers_only_replicas_that_responded_in_its_generation() {
+        let start = Instant::now();
+        let at = |ms| start + Duration::from_millis(ms);
+        let (leader, follower) = (BrokerLeases::new(0), BrokerLeases::new(70));
+        let renew = |follower: &BrokerLeases, ms| {
+            let generation = follower.grant(LEADER, at(ms + 1));
+            leader.record(FOLLOWER, generation, at(ms), at(ms + 2));
+        };
+        assert_eq!(follower.revoke(LEADER), None);
+        renew(&follower, 100);
+        renew(&follower, 200);
+        assert_eq!(leader.extend(FOLLOWER, at(101)), at(101));
+        assert_eq!(leader.extend(FOLLOWER, at(150)), at(200));
+        assert_eq!(follower.revoke(LEADER), Some(at(201)));
+        renew(&follower, 300);
+        renew(&follower, 400);
+        assert_eq!(leader.extend(FOLLOWER, at(150)), at(150));
+        assert_eq!(leader.extend(FOLLOWER, at(350)), at(400));
+        let restarted = BrokerLeases::new(900);
+        renew(&restarted, 500);
+        assert_eq!(leader.extend(FOLLOWER, at(350)), at(350));
+    }
+}

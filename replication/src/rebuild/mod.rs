@@ -1,0 +1,173 @@
+//! Replicas that may have forgotten votes and entries: those of a broker whose journal was corrupt,
+//! and those that are added to a partition (`join`). A [`Guard`] restricts them until they are safe.
+//!
+//! A replica that has lost its state must not break a promise that it may have made: it must not vote
+//! for a candidate that lacks an entry it acknowledged, nor acknowledge a leader after having voted in
+//! a later term. For each group:
+//!
+//! 1. It asks every other member for its term and the end of its log (`survey`). The candidate that it
+//!    voted for may be any of them, and has that term. From then on it refuses leaders of earlier
+//!    terms.
+//! 2. It follows the leader like an empty replica. If there is no leader, because a majority needs this
+//!    replica's vote, it votes for a candidate of a later term whose log is at least as long as the
+//!    longest that was reported. Every entry that it helped to commit is on another voter, and so in
+//!    the longest log. It campaigns by the same rule, because after an interrupted rebuild its own log
+//!    may be the longest.
+//! 3. A leader confirms its leadership with a majority and names the end of its log. By leader
+//!    completeness that log has every entry that this replica helped to commit. Once the replica has
+//!    applied that many entries, it is an ordinary member again.
+
+mod barrier;
+mod guard;
+mod join;
+mod marker;
+mod requests;
+mod survey;
+
+pub use guard::Guard;
+pub use marker::{Rebuild, begin, watch_end};
+pub use survey::ReplicaState;
+#[cfg(test)]
+pub use {
+    barrier::Barrier,
+    guard::{Phase, Request},
+    join::floor_of,
+    survey::{Conclusion, Known, Survey},
+};
+
+use crate::detector::leader_lives;
+use crate::group::Group;
+use crate::node::{METADATA_GROUP, NodeShared};
+use requests::{Reporter, ask_leader, ask_state};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+const SURVEY_PAUSE: Duration = Duration::from_millis(20);
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
+/// Responses are requested again after this: memberships change, and a leader's probe can be lost.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Takes a replica that is new or lost through the steps that let it take part.
+pub async fn run(shared: Arc<NodeShared>, group: Arc<Group>, mut stop: watch::Receiver<bool>) {
+    let steps = async {
+        if group.guard.phase() == guard::Phase::New {
+            join::learn_floor(&shared, &group).await;
+        }
+        if group.guard.is_lost() {
+            Rebuilding::new(&shared, &group).run().await;
+        }
+    };
+    tokio::select! {
+        () = steps => {}
+        _ = stop.wait_for(|s| *s) => {}
+    }
+}
+
+/// The rebuild of one replica.
+struct Rebuilding<'a> {
+    shared: &'a NodeShared,
+    group: &'a Arc<Group>,
+    survey: survey::Survey,
+    reporter: Reporter,
+}
+
+impl<'a> Rebuilding<'a> {
+    fn new(shared: &'a NodeShared, group: &'a Arc<Group>) -> Rebuilding<'a> {
+        let known = match group.id {
+            METADATA_GROUP => survey::Known::Seeds,
+            _ => survey::Known::Replicas,
+        };
+        Rebuilding {
+            shared,
+            group,
+            survey: survey::Survey::new(shared.transport.identity.broker, known),
+            reporter: Reporter::new(group, "still being rebuilt"),
+        }
+    }
+
+    async fn run(mut self) {
+        let mut refreshed = Instant::now();
+        while !self.group.is_stopping() {
+            let refresh = refreshed.elapsed() >= REFRESH_INTERVAL;
+            if refresh {
+                refreshed = Instant::now();
+            }
+            match self.ask_members(refresh).await {
+                Some(survey::Conclusion::Unformed) => return self.form(),
+                Some(survey::Conclusion::Bounded(bounds)) => return self.catch_up(bounds).await,
+                Some(survey::Conclusion::TooFewIntact) => {
+                    self.reporter.report("too few voters have kept their state");
+                    sleep(CHECK_INTERVAL).await;
+                }
+                None => sleep(SURVEY_PAUSE).await,
+            }
+        }
+    }
+
+    /// Asks the members that have not responded in this round, or all of them with `refresh`.
+    async fn ask_members(&mut self, refresh: bool) -> Option<survey::Conclusion> {
+        let known = self.group.replicas();
+        for member in self.survey.required(&known) {
+            if refresh || !self.survey.has_responded(member) {
+                match ask_state(self.shared, self.group, member).await {
+                    Ok(state) => self.survey.record(member, state),
+                    Err(reason) => self.reporter.report(&reason),
+                }
+            }
+        }
+        self.survey.conclude(&self.group.replicas())
+    }
+
+    /// At most the first entry was lost, of a group that was being formed.
+    fn form(&self) {
+        self.group.guard.enter(guard::Phase::Whole);
+        if self.group.first_founder() == Some(self.shared.transport.identity.broker) {
+            self.group.form();
+        }
+        self.shared.unsettle();
+    }
+
+    async fn catch_up(&mut self, mut bounds: survey::Bounds) {
+        let (shared, group) = (self.shared, self.group);
+        let mut barrier = barrier::Barrier::default();
+        let mut asked = Instant::now();
+        group.guard.enter(guard::Phase::CatchingUp(bounds));
+        while !group.is_stopping() {
+            let (term, applied_end) = (group.term(), group.machine.applied_end());
+            // A leader has applied all committed entries when it is ready.
+            if barrier.is_passed(bounds, term, applied_end) || group.is_ready_leader() {
+                group.guard.enter(guard::Phase::Whole);
+                tracing::info!(group = group.id.0, "rebuilt from the other replicas");
+                return shared.unsettle();
+            }
+            let refresh = asked.elapsed() >= REFRESH_INTERVAL;
+            if refresh {
+                asked = Instant::now();
+            }
+            if refresh
+                && (term < bounds.term || !leader_lives(shared, group))
+                && let Some(survey::Conclusion::Bounded(fresh)) = self.ask_members(false).await
+            {
+                bounds = bounds.lowest(fresh);
+                group.guard.enter(guard::Phase::CatchingUp(bounds));
+            }
+            if refresh || !barrier.is_known() {
+                match ask_leader(shared, group, &self.possible_leaders()).await {
+                    Ok((_, index)) => barrier.record(index),
+                    Err(reason) => self.reporter.report(&reason),
+                }
+            }
+            self.reporter.report("copying the leader's log");
+            sleep(CHECK_INTERVAL).await;
+        }
+    }
+
+    fn possible_leaders(&self) -> Vec<crate::BrokerId> {
+        let mut all = self.survey.required(&self.group.replicas());
+        all.extend(self.group.replicas().iter().chain(&self.group.leader().0));
+        all.remove(&self.shared.transport.identity.broker);
+        all.into_iter().collect()
+    }
+}
