@@ -14,6 +14,8 @@ mod follow;
 mod follower;
 mod lead;
 pub mod members;
+#[cfg(test)]
+mod model;
 mod terms;
 #[cfg(test)]
 mod tests;

@@ -1,0 +1,156 @@
+//! What must hold in every state.
+
+use super::action::Set;
+use super::world::World;
+use crate::ids::BrokerId;
+use crate::raft::CopyOf;
+use crate::raft::members::{GroupMembership, Membership};
+use crate::raft::tests::node::membership_in;
+use crate::rebuild::Request;
+use crate::types::{Command, LogId, Payload, RaftEntry, end_of};
+
+/// What has happened in the whole group, which no replica knows.
+#[derive(Clone, Hash)]
+pub struct History {
+    pub committed: Vec<Committed>,
+    /// The last committed membership.
+    pub members: GroupMembership,
+    leaders: Vec<(u64, BrokerId)>,
+    /// The number of commands proposed, which is also the value of the last.
+    pub proposed: i64,
+}
+
+#[derive(Clone, Hash)]
+pub struct Committed {
+    id: LogId,
+    pub value: i64,
+    /// The term in which the entry was committed.
+    term: u64,
+}
+
+/// The command of an entry, or 0.
+pub fn value_of(entry: &RaftEntry) -> i64 {
+    match entry.payload {
+        Payload::Normal(Command::LogStart(value)) => value,
+        _ => 0,
+    }
+}
+
+impl History {
+    pub fn new(founders: Set) -> History {
+        History {
+            committed: Vec::new(),
+            members: GroupMembership {
+                log_id: None,
+                members: Membership::of_voters(founders.iter().collect()).into(),
+            },
+            leaders: Vec::new(),
+            proposed: 0,
+        }
+    }
+
+    /// State machine safety: all replicas apply the same entry at an index.
+    pub fn applied(&mut self, entry: &RaftEntry, term: u64) {
+        let (id, value) = (entry.log_id, value_of(entry));
+        if let Some(known) = self.committed.get(id.index as usize) {
+            let (expected, actual) = ((known.id, known.value), (id, value));
+            return assert_eq!(expected, actual, "two entries are committed at one index");
+        }
+        assert_eq!(id.index as usize, self.committed.len());
+        self.committed.push(Committed { id, value, term });
+        if let Some(membership) = membership_in(entry) {
+            self.members = membership;
+        }
+    }
+
+    pub fn check_snapshot(&self, snapshot: &CopyOf) {
+        assert_eq!(
+            self.committed[snapshot.last.index as usize].id,
+            snapshot.last
+        );
+    }
+}
+
+impl World {
+    /// Election safety: a term has one leader, elected by votes that are durable.
+    pub fn check_election(&mut self, id: BrokerId) {
+        let raft = &self.node(id).raft;
+        let term = raft.term();
+        if !raft.leads() || self.history.leaders.contains(&(term, id)) {
+            return;
+        }
+        let other = self.history.leaders.iter().find(|(led, _)| *led == term);
+        assert_eq!(other, None, "broker {id} leads in the term of another");
+        let has_voted = |voter| {
+            let replica = self.replica(voter);
+            let vote = replica.node.hands.durable.vote.unwrap_or_default();
+            vote.term > term || (vote.term, vote.node) == (term, id) || replica.recovery.was_emptied
+        };
+        let is_elected = raft.members().configs.iter().all(|voters| {
+            voters.iter().filter(|voter| has_voted(**voter)).count() * 2 > voters.len()
+        });
+        assert!(is_elected, "broker {id} leads without durable votes");
+        self.history.leaders.push((term, id));
+    }
+
+    pub fn check_invariants(&self) {
+        for id in self.all().iter() {
+            self.check_membership(id);
+            self.check_leader_is_complete(id);
+            self.check_candidate_is_complete(id);
+        }
+    }
+
+    /// A replica uses the last membership in its log.
+    fn check_membership(&self, id: BrokerId) {
+        let node = self.node(id);
+        let unapplied = node.hands.log.iter().rev();
+        let mut unapplied = unapplied.take_while(|e| Some(e.log_id) > node.hands.applied);
+        let in_log = unapplied.find_map(membership_in);
+        let expected = in_log.as_ref().unwrap_or(&node.hands.members);
+        assert_eq!(node.raft.membership(), expected, "members of broker {id}");
+    }
+
+    /// Leader completeness: a leader has every entry that was committed up to its term.
+    fn check_leader_is_complete(&self, id: BrokerId) {
+        let raft = &self.node(id).raft;
+        let mut committed = self.history.committed.iter();
+        if raft.leads()
+            && let Some(last) = committed.rfind(|entry| entry.term <= raft.term())
+        {
+            let index = last.id.index;
+            let has = index < raft.committed() || raft.terms.at(index) == Some(last.id.term);
+            assert!(has, "leader {id} lacks the committed entry {:?}", last.id);
+        }
+    }
+
+    /// If all brokers crashed now, no replica that lacks a committed entry could be elected. This
+    /// finds a fault several steps before it loses an entry.
+    fn check_candidate_is_complete(&self, id: BrokerId) {
+        let Some(committed) = self.history.committed.last().map(|entry| entry.id) else {
+            return;
+        };
+        let stored = &self.node(id).hands.durable;
+        let checkpointed = end_of(stored.checkpoint.as_ref().map(|state| state.last));
+        if committed.index < checkpointed || stored.log.iter().any(|e| e.log_id == committed) {
+            return;
+        }
+        let (term, last) = (u64::MAX, stored.last());
+        let would_vote = |voter| {
+            let replica = self.replica(voter);
+            let phase = match replica.recovery.phase {
+                phase if phase.is_lost() => phase,
+                _ => replica.recovery.phase_after_crash(&replica.node),
+            };
+            phase.admits(Request::Candidate { term, last })
+                && last >= replica.node.hands.durable.last()
+        };
+        let memberships = stored.memberships();
+        let members = memberships.members();
+        let is_electable = members.is_voter(id) && would_vote(id) && members.majority(would_vote);
+        assert!(
+            !is_electable,
+            "broker {id} can be elected without {committed:?}"
+        );
+    }
+}

@@ -1,0 +1,197 @@
+//! Replicas that lose their state: the decisions of `rebuild/`, driven by the model.
+
+use super::action::{Scope, Set};
+use super::world::{Replica, World};
+use crate::ids::BrokerId;
+use crate::raft::tests::node::{Node, membership_in};
+use crate::rebuild::{Barrier, Conclusion, Known, Phase, ReplicaState, Survey, floor_of};
+use crate::types::{LogId, end_of};
+use tokio::time::Instant;
+
+/// A replica's state outside the Raft core.
+#[derive(Clone, Hash)]
+pub struct Recovery {
+    id: BrokerId,
+    known: Known,
+    pub phase: Phase,
+    /// Durable together with the vote.
+    floor: Option<LogId>,
+    /// The marker file of a rebuild exists.
+    is_marked: bool,
+    survey: Survey,
+    barrier: Barrier,
+    /// The replica, or a predecessor, has been emptied.
+    pub was_emptied: bool,
+}
+
+impl Recovery {
+    pub fn new(id: BrokerId, is_founder: bool, known: Known) -> Recovery {
+        Recovery {
+            id,
+            known,
+            phase: match (is_founder, known) {
+                (true, _) => Phase::Whole,
+                (false, Known::Seeds) => Phase::FIRST_JOIN,
+                (false, Known::Replicas) => Phase::New,
+            },
+            floor: None,
+            is_marked: false,
+            survey: Survey::new(id, known),
+            barrier: Barrier::default(),
+            was_emptied: false,
+        }
+    }
+
+    /// The phase in which the replica would restart with its durable state.
+    pub fn phase_after_crash(&self, node: &Node) -> Phase {
+        let stored = &node.hands.durable;
+        let phase = match (stored.vote, self.floor) {
+            _ if self.is_marked => Phase::Lost,
+            (Some(_), Some(floor)) => Phase::Joining(floor),
+            (Some(_), None) => Phase::FIRST_JOIN,
+            (None, _) => Recovery::new(self.id, node.is_founder, self.known).phase,
+        };
+        phase.with_log(stored.last())
+    }
+
+    pub fn restart(&mut self, node: &Node) {
+        self.phase = self.phase_after_crash(node);
+        self.floor = self.floor.filter(|_| node.hands.durable.vote.is_some());
+        self.survey = Survey::new(self.id, self.known);
+        self.barrier = Barrier::default();
+    }
+}
+
+impl Replica {
+    fn empty(&mut self, now: Instant, is_founder: bool) {
+        let (id, batch) = (self.recovery.id, self.node.hands.batch);
+        self.node = Node::new(id, now, is_founder);
+        self.node.hands.batch = batch;
+        self.recovery = Recovery::new(id, is_founder, self.recovery.known);
+        self.recovery.was_emptied = true;
+    }
+
+    pub fn damage(&mut self, now: Instant) {
+        self.empty(now, self.node.is_founder);
+        self.recovery.is_marked = true;
+        self.recovery.phase = Phase::Lost;
+    }
+
+    pub fn recreate(&mut self, now: Instant) {
+        self.empty(now, false);
+    }
+}
+
+impl World {
+    /// One member at a time loses its journal.
+    pub fn may_damage(&self, id: BrokerId) -> bool {
+        let none_lost = self.replicas.iter().all(|r| !r.recovery.phase.is_lost());
+        none_lost && self.history.members.members.nodes.contains(&id)
+    }
+
+    /// A partition's replica is deleted once its removal is committed.
+    pub fn may_recreate(&self, id: BrokerId) -> bool {
+        let committed = &self.history.members;
+        let logs = self.replicas.iter().flat_map(|r| &r.node.hands.log);
+        let later = logs.filter(|entry| entry.log_id.index >= end_of(committed.log_id));
+        let mut later = later.filter_map(membership_in);
+        self.setup.known == Known::Replicas
+            && self.node(id).raft.end() > 0
+            && !committed.members.nodes.contains(&id)
+            && !later.any(|membership| membership.members.nodes.contains(&id))
+    }
+
+    /// The replicas that the settings or the metadata name.
+    fn known(&self) -> Vec<BrokerId> {
+        match self.setup.known {
+            Known::Seeds => self.setup.founders.iter().collect(),
+            Known::Replicas => self.history.members.members.nodes.iter().copied().collect(),
+        }
+    }
+
+    fn ask_state(&mut self, id: BrokerId, other: BrokerId) -> ReplicaState {
+        self.with(other, |node, now| {
+            node.raft.forget_follower(now, id, &mut node.hands);
+        });
+        let replica = self.replica(other);
+        ReplicaState::of(&replica.node.raft, other, replica.recovery.phase)
+    }
+
+    /// A leader in scope that a majority confirms, and the last index of its log.
+    fn ask_leader(&mut self, id: BrokerId, scope: Scope) -> Option<(BrokerId, u64)> {
+        for other in scope.reachable.iter().filter(|other| *other != id) {
+            if self.node(other).raft.leads() {
+                self.with(other, |n, now| n.raft.ask_followers(now, &mut n.hands));
+                self.deliver_all(scope);
+                let raft = &self.node(other).raft;
+                if raft.followed(self.now) == Some(self.now) {
+                    return Some((other, raft.end() - 1));
+                }
+            }
+        }
+        None
+    }
+
+    pub fn recover(&mut self, id: BrokerId, scope: Scope) {
+        match self.replica(id).recovery.phase {
+            Phase::New => self.learn_floor(id, scope),
+            Phase::Lost => self.survey(id, scope.reachable),
+            _ => match self.ask_leader(id, scope) {
+                Some((_, index)) => self.replica_mut(id).recovery.barrier.record(index),
+                None => self.survey(id, scope.reachable),
+            },
+        }
+    }
+
+    fn learn_floor(&mut self, id: BrokerId, scope: Scope) {
+        let mut others = self.known();
+        others.retain(|other| *other != id);
+        let responds =
+            |o: &BrokerId| scope.reachable.has(*o) && !self.replica(*o).recovery.phase.is_lost();
+        if !others.iter().all(responds) {
+            let Some((leader, _)) = self.ask_leader(id, scope) else {
+                return;
+            };
+            others = vec![leader];
+        }
+        let states: Vec<_> = others.iter().map(|o| self.ask_state(id, *o)).collect();
+        let (floor, phase) = floor_of(id, &states);
+        let recovery = &mut self.replica_mut(id).recovery;
+        (recovery.floor, recovery.phase) = (Some(floor), phase);
+    }
+
+    fn survey(&mut self, id: BrokerId, reachable: Set) {
+        let known = self.known();
+        for other in self.replica(id).recovery.survey.required(&known) {
+            if reachable.has(other) {
+                let state = self.ask_state(id, other);
+                self.replica_mut(id).recovery.survey.record(other, state);
+            }
+        }
+        let recovery = &mut self.replica_mut(id).recovery;
+        recovery.phase = match (recovery.survey.conclude(&known), recovery.phase) {
+            (Some(Conclusion::Bounded(bounds)), Phase::CatchingUp(earlier)) => {
+                Phase::CatchingUp(earlier.lowest(bounds))
+            }
+            (Some(Conclusion::Bounded(bounds)), _) => Phase::CatchingUp(bounds),
+            (_, phase) => phase,
+        };
+    }
+
+    pub fn end_rebuilds(&mut self) {
+        for Replica { node, recovery, .. } in &mut self.replicas {
+            if let Phase::CatchingUp(bounds) = recovery.phase {
+                let (raft, applied) = (&node.raft, node.hands.applied);
+                let is_ready = raft.leads() && applied.is_some_and(|id| id.term == raft.term());
+                if recovery
+                    .barrier
+                    .is_passed(bounds, raft.term(), end_of(applied))
+                    || is_ready
+                {
+                    recovery.phase = Phase::Whole;
+                }
+            }
+            recovery.is_marked &= recovery.phase.is_lost() || !node.is_synced();
+        }
+    }
+}

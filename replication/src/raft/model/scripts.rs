@@ -1,0 +1,359 @@
+//! Sequences of faults that each need a particular rule of the core.
+
+use super::action::Action::{Checkpoint, Crash, Damage, FinishSnapshot, Purge, Recreate};
+use super::action::Operation::{Campaign, Propose, Reassign, Recover, Replicate, Transfer};
+use super::action::{Action, Operation, Scope, Set};
+use super::search::Trace;
+use super::world::{Setup, World};
+use super::{led, partition};
+use crate::ids::BrokerId;
+use crate::raft::Raft;
+use crate::raft::lead::Refused;
+use crate::raft::members::Change;
+use crate::raft::tests::node::To;
+use crate::rebuild::{Known, Phase};
+
+/// The hops after which a candidate has won, and has replicated nothing.
+const ELECTED: u8 = 4;
+
+struct Script {
+    world: World,
+    trace: Trace,
+}
+
+fn with(reachable: &[i32]) -> Scope {
+    Scope::all_of(Set::of(reachable))
+}
+
+impl Scope {
+    fn hops(self, hops: u8) -> Scope {
+        Scope { hops, ..self }
+    }
+
+    fn unsynced(self, ids: &[i32]) -> Scope {
+        let unsynced = Set::of(ids);
+        Scope { unsynced, ..self }
+    }
+}
+
+impl Script {
+    fn new(setup: Setup) -> Script {
+        Script {
+            world: led(setup),
+            trace: Trace::default(),
+        }
+    }
+
+    fn act(&mut self, id: i32, action: Action) {
+        let step = (BrokerId(id), action);
+        self.trace.0.push(step);
+        assert!(self.trace.0.len() < 60, "the script does not end");
+        assert!(self.world.enables(step), "the last step is not enabled");
+        self.world.step(step);
+    }
+
+    fn run(&mut self, id: i32, operation: Operation, scope: Scope) {
+        self.act(id, Action::Run(operation, scope));
+    }
+
+    fn elect(&mut self, id: i32, scope: Scope) {
+        // The first attempt may only teach the candidate the current term.
+        for _ in 0..2 {
+            if !self.raft(id).leads() {
+                self.run(id, Campaign, scope);
+            }
+        }
+        assert!(self.raft(id).leads(), "broker {id} is not elected");
+    }
+
+    /// Takes `steps` steps towards `voters`: learners, the joint membership, the final one.
+    fn reassign(&mut self, leader: i32, voters: &[i32], steps: usize, scope: Scope) {
+        for _ in 0..steps {
+            self.run(leader, Reassign(Set::of(voters)), scope);
+        }
+    }
+
+    fn raft(&self, id: i32) -> &Raft<To> {
+        &self.world.node(BrokerId(id)).raft
+    }
+
+    fn voters(&self, id: i32) -> Vec<Set> {
+        let configs = self.raft(id).members().configs.iter();
+        configs
+            .map(|voters| voters.iter().copied().collect())
+            .collect()
+    }
+
+    fn phase(&self, id: i32) -> Phase {
+        self.world.replica(BrokerId(id)).recovery.phase
+    }
+
+    fn has_snapshot(&self, id: i32) -> bool {
+        self.world.replica(BrokerId(id)).snapshot.is_some()
+    }
+
+    fn goes_on_without(&self, dead: &[i32]) {
+        self.world.check_progress(Set::of(dead));
+    }
+}
+
+/// Figure 8 of the Raft paper.
+#[test]
+fn an_entry_of_an_earlier_term_is_not_committed_by_counting_replicas() {
+    let mut s = Script::new(partition(3, &[1, 2, 3]));
+    s.run(1, Propose, with(&[]));
+    s.act(1, Crash);
+    s.elect(3, with(&[2]).hops(ELECTED));
+    s.run(1, Campaign, with(&[2]));
+    s.run(1, Campaign, with(&[2]).hops(ELECTED + 4));
+    assert_eq!(s.raft(1).followers()[0].matched, 3, "two of three have it");
+    assert!(s.raft(1).committed() < 3);
+    s.goes_on_without(&[1]);
+}
+
+#[test]
+fn a_joint_membership_needs_the_votes_of_both_majorities() {
+    let mut s = Script::new(partition(5, &[1, 2, 3]));
+    s.reassign(1, &[1, 4, 5], 1, with(&[2, 3, 4, 5]));
+    s.reassign(1, &[1, 4, 5], 1, with(&[4, 5]));
+    assert_eq!(s.voters(4).len(), 2);
+    s.act(1, Crash);
+    s.run(4, Campaign, with(&[1, 5]));
+    s.run(1, Campaign, with(&[2, 3]));
+    assert!(!s.raft(4).leads() && !s.raft(1).leads());
+    s.goes_on_without(&[]);
+}
+
+#[test]
+fn a_truncated_membership_is_forgotten() {
+    let mut s = Script::new(partition(4, &[1, 2, 3]));
+    s.reassign(1, &[1, 2, 4], 1, with(&[]));
+    assert_eq!(s.raft(1).members().nodes.len(), 4);
+    s.elect(2, with(&[3]));
+    s.run(2, Replicate, with(&[1]));
+    assert_eq!(s.raft(1).members().nodes.len(), 3);
+}
+
+#[test]
+fn a_leader_that_crashes_before_the_final_membership_is_durable_is_elected_again() {
+    let mut s = Script::new(partition(2, &[1]));
+    s.reassign(1, &[2], 4, with(&[2]));
+    assert!(s.raft(2).leads());
+    s.reassign(2, &[2], 1, with(&[1]));
+    s.reassign(2, &[2], 1, with(&[1]).unsynced(&[2]));
+    assert_eq!(s.voters(2), [Set::of(&[2])]);
+    s.act(2, Crash);
+    assert_eq!(s.voters(2).len(), 2);
+    s.goes_on_without(&[]);
+}
+
+#[test]
+fn removed_voters_do_not_block_the_election_after_a_crash() {
+    let mut s = Script::new(partition(5, &[1, 2, 3]));
+    let all = with(&[2, 3, 4, 5]);
+    s.reassign(1, &[1, 4, 5], 2, all);
+    s.reassign(1, &[1, 4, 5], 1, all.unsynced(&[1, 4, 5]));
+    assert_eq!(s.voters(1), [Set::of(&[1, 4, 5])]);
+    for id in [1, 4, 5] {
+        s.act(id, Crash);
+    }
+    s.goes_on_without(&[]);
+}
+
+#[test]
+fn a_leader_does_not_remove_itself() {
+    let mut s = Script::new(partition(2, &[1, 2]));
+    let change = Change::Voters([BrokerId(2)].into());
+    s.world.change_members(BrokerId(1), &change);
+    s.run(1, Replicate, with(&[2]));
+    s.world.with(BrokerId(1), |node, now| {
+        let changed = node.raft.change_members(now, &change, &mut node.hands);
+        assert_eq!(changed, Err(Refused::RemovesLeader));
+    });
+}
+
+#[test]
+fn a_membership_waits_for_the_previous_one_and_for_an_entry_of_the_leader() {
+    let mut s = Script::new(partition(5, &[1, 2, 3]));
+    s.reassign(1, &[1, 2, 4], 1, with(&[]));
+    s.reassign(1, &[1, 2, 5], 1, with(&[]));
+    assert_eq!(s.raft(1).members().nodes.len(), 4);
+    s.elect(2, with(&[3]).hops(ELECTED));
+    s.reassign(2, &[1, 2, 5], 1, with(&[]));
+    assert_eq!(s.raft(2).members().nodes.len(), 3);
+}
+
+#[test]
+fn a_learner_that_missed_its_promotion_votes_while_the_old_leader_is_dead() {
+    let mut s = Script::new(partition(4, &[1, 2, 3]));
+    s.reassign(1, &[1, 2, 4], 1, with(&[2, 3, 4]));
+    s.reassign(1, &[1, 2, 4], 1, with(&[2, 3, 4]).unsynced(&[4]));
+    s.act(4, Crash);
+    assert_eq!((s.voters(2).len(), s.voters(4).len()), (2, 1));
+    s.goes_on_without(&[1]);
+}
+
+#[test]
+fn a_conflicting_snapshot_keeps_the_entries_before_the_conflict() {
+    let mut s = Script::new(partition(4, &[1, 2, 3]));
+    s.reassign(1, &[1, 3, 4], 3, with(&[3, 4]));
+    s.run(1, Transfer(BrokerId(3)), with(&[3, 4]));
+    s.run(3, Propose, with(&[]));
+    s.act(3, Crash);
+    s.elect(1, with(&[4]));
+    s.act(1, Purge);
+    s.run(1, Replicate, with(&[3]));
+    assert!(s.has_snapshot(3));
+    assert_eq!(s.voters(3), [Set::of(&[1, 3, 4])]);
+    s.run(2, Campaign, with(&[3]));
+    assert!(!s.raft(2).leads());
+}
+
+#[test]
+fn a_snapshot_keeps_every_membership_after_it() {
+    let mut s = Script::new(partition(5, &[1, 2, 3]));
+    let all = with(&[2, 3, 4, 5]);
+    s.reassign(1, &[1, 3, 4], 1, all);
+    s.act(4, Checkpoint);
+    s.reassign(1, &[1, 3, 4], 1, all);
+    s.reassign(1, &[1, 3, 4], 1, with(&[3, 4]).unsynced(&[4]));
+    assert_eq!(s.voters(3), [Set::of(&[1, 3, 4])]);
+    s.act(3, Crash);
+    let older = s.world.node(BrokerId(4)).hands.durable.checkpoint.clone();
+    let older = older.expect("a checkpoint");
+    s.world.with(BrokerId(3), |node, now| {
+        let (vote, hands) = (node.raft.vote, &mut node.hands);
+        assert!(
+            node.raft
+                .offered(now, vote, &older, (BrokerId(1), 0), hands)
+        );
+        node.copied(now, older);
+        // The final membership was never committed.
+        let end = node.raft.end() - 1;
+        node.raft.truncate(end, &mut node.hands);
+    });
+    assert_eq!(s.voters(3), [Set::of(&[1, 2, 3]), Set::of(&[1, 3, 4])]);
+}
+
+#[test]
+fn a_short_conflict_needs_no_snapshot() {
+    let mut s = Script::new(partition(3, &[1, 2, 3]));
+    for _ in 0..20 {
+        s.run(1, Propose, with(&[2, 3]));
+    }
+    for _ in 0..5 {
+        s.run(1, Propose, with(&[]));
+    }
+    s.act(2, Purge);
+    s.elect(2, with(&[3]));
+    s.run(2, Propose, with(&[3]));
+    s.act(2, Crash);
+    s.elect(2, with(&[3]));
+    s.act(3, Purge);
+    s.run(2, Propose, with(&[3]));
+    // A leader whose log starts shortly before the conflict, and that knows nothing of broker 1.
+    s.world.with(BrokerId(2), |node, _| node.purge(5));
+    s.run(2, Replicate, with(&[1]));
+    assert!(!s.has_snapshot(1));
+    assert_eq!(s.raft(1).last(), s.raft(2).last());
+}
+
+/// Broker 3 is removed and added again while broker 2 keeps the first membership.
+fn with_broker_3_added_again(mut s: Script, leader: i32) -> Script {
+    s.reassign(leader, &[1, 4, 5], 3, with(&[1, 3, 4, 5]));
+    s.act(3, Recreate);
+    s.reassign(leader, &[1, 3, 4], 1, with(&[1, 4, 5]));
+    s
+}
+
+#[test]
+fn a_replica_that_is_added_again_does_not_vote_by_an_old_membership() {
+    let mut s = with_broker_3_added_again(Script::new(partition(5, &[1, 2, 3])), 1);
+    s.run(3, Recover, with(&[1, 4, 5]).hops(0));
+    // Broker 3 receives the first entry, and no more.
+    let before = s.world.clone();
+    for hops in 1..20 {
+        if s.raft(3).end() == 0 {
+            s.world = before.clone();
+            s.run(1, Replicate, with(&[3]).hops(hops));
+        }
+    }
+    assert_eq!(s.voters(3), [Set::of(&[1, 2, 3])]);
+    s.act(3, Crash);
+    s.run(2, Campaign, with(&[3]));
+    assert!(!s.raft(2).leads());
+    s.goes_on_without(&[2]);
+}
+
+#[test]
+fn a_replica_that_is_added_again_does_not_follow_a_stale_leader() {
+    let mut s = Script::new(partition(5, &[1, 2, 3]));
+    s.run(1, Transfer(BrokerId(2)), with(&[2, 3]));
+    s.elect(1, with(&[3]));
+    let mut s = with_broker_3_added_again(s, 1);
+    let committed = s.raft(2).committed();
+    s.run(2, Propose, with(&[3]));
+    s.run(3, Recover, with(&[1, 4, 5]).hops(0));
+    s.run(2, Propose, with(&[3]));
+    assert_eq!((s.raft(2).committed(), s.raft(3).end()), (committed, 0));
+}
+
+#[test]
+fn a_lost_seed_waits_for_the_voters_that_joined_later() {
+    let mut s = Script::new(Setup {
+        known: Known::Seeds,
+        ..partition(5, &[1, 2, 3])
+    });
+    s.reassign(1, &[1, 2, 3, 4, 5], 3, with(&[2, 3, 4, 5]));
+    s.run(1, Propose, with(&[4, 5]));
+    s.act(1, Damage);
+    for _ in 0..4 {
+        s.run(1, Recover, with(&[2, 3]));
+    }
+    assert_eq!(s.phase(1), Phase::Lost);
+    s.goes_on_without(&[]);
+}
+
+#[test]
+fn a_lost_replica_votes_although_an_entry_that_it_heard_of_was_never_durable() {
+    let mut s = Script::new(partition(2, &[1, 2]));
+    s.run(1, Propose, with(&[]).unsynced(&[1]));
+    s.act(2, Damage);
+    while s.phase(2) == Phase::Lost {
+        s.run(2, Recover, with(&[1]).unsynced(&[1]).hops(0));
+    }
+    s.act(1, Crash);
+    s.goes_on_without(&[]);
+}
+
+#[test]
+fn a_rebuild_ends_although_its_leader_is_transferring_to_it() {
+    let mut s = Script::new(partition(2, &[1, 2]));
+    s.act(1, Purge);
+    s.act(2, Damage);
+    s.run(1, Transfer(BrokerId(2)), with(&[2]));
+    while !s.has_snapshot(2) {
+        s.run(2, Recover, with(&[1]));
+    }
+    s.act(2, FinishSnapshot);
+    s.goes_on_without(&[]);
+}
+
+#[test]
+fn a_rebuild_ends_although_the_entries_that_its_first_leader_named_are_truncated() {
+    let mut s = Script::new(partition(3, &[1, 2, 3]));
+    s.act(3, Damage);
+    while s.phase(3) == Phase::Lost {
+        s.run(3, Recover, with(&[1, 2]).hops(0));
+    }
+    for _ in 0..5 {
+        s.run(1, Propose, with(&[]));
+    }
+    s.run(3, Recover, with(&[1, 2]).hops(2).unsynced(&[2]));
+    s.act(2, Crash);
+    s.elect(2, with(&[3]));
+    s.run(2, Replicate, with(&[1, 3]));
+    assert!(s.phase(3).is_lost());
+    s.run(3, Recover, with(&[1, 2]));
+    assert_eq!(s.phase(3), Phase::Whole);
+}

@@ -1,0 +1,424 @@
+//! The replicas of one Raft group and the messages between them.
+
+use super::action::{Action, Operation, Scope, Set, Step};
+use super::invariants::History;
+use super::recovery::Recovery;
+use crate::ids::BrokerId;
+use crate::membership::{self, Members, Standing, Wanted, next_step};
+use crate::raft::members::Change;
+use crate::raft::tests::cluster::Packet;
+use crate::raft::tests::node::{Effect, Node, To};
+use crate::raft::{Answer, Ask, CopyOf, LEASE};
+use crate::rebuild::{Known, Phase, Request};
+use crate::types::{Command, Payload, end_of};
+use std::collections::VecDeque;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The group that is checked.
+#[derive(Debug, Clone, Copy)]
+pub struct Setup {
+    pub brokers: i32,
+    pub founders: Set,
+    /// Entries per message.
+    pub batch: usize,
+    /// `Known::Seeds` models the metadata group, `Known::Replicas` a partition.
+    pub known: Known,
+}
+
+#[derive(Clone)]
+pub struct Replica {
+    pub node: Node,
+    pub recovery: Recovery,
+    /// The snapshot that is being transferred.
+    pub snapshot: Option<CopyOf>,
+}
+
+/// The connection on which one replica sends requests to another.
+#[derive(Clone, Default)]
+pub struct Link {
+    /// Counts the connections, so that a response never reaches a later one.
+    pub epoch: u64,
+    pub requests: VecDeque<Packet>,
+    pub responses: VecDeque<Packet>,
+}
+
+#[derive(Clone)]
+pub struct World {
+    pub setup: Setup,
+    pub replicas: Vec<Replica>,
+    pub links: Vec<Link>,
+    pub history: History,
+    pub now: Instant,
+    /// The replicas that are connected to each other.
+    connected: Set,
+}
+
+/// A link's epoch is kept in the high bits of a request number.
+pub const EPOCH_SHIFT: u32 = 40;
+
+impl World {
+    /// A group whose founders have the first entry, and no leader.
+    pub fn new(setup: Setup) -> World {
+        let now = Instant::now();
+        let founders: Vec<BrokerId> = setup.founders.iter().collect();
+        let replica = |id| {
+            let mut node = Node::new(id, now, setup.founders.has(id));
+            node.hands.batch = setup.batch;
+            if node.is_founder {
+                node.raft.form(&founders, &mut node.hands);
+                node.sync(now, usize::MAX);
+            }
+            Replica {
+                recovery: Recovery::new(id, node.is_founder, setup.known),
+                node,
+                snapshot: None,
+            }
+        };
+        World {
+            setup,
+            replicas: Set::first(setup.brokers).iter().map(replica).collect(),
+            links: vec![Link::default(); (setup.brokers * setup.brokers) as usize],
+            history: History::new(setup.founders),
+            now,
+            connected: Set::first(setup.brokers),
+        }
+    }
+
+    pub fn all(&self) -> Set {
+        Set::first(self.setup.brokers)
+    }
+
+    pub fn replica(&self, id: BrokerId) -> &Replica {
+        &self.replicas[id.0 as usize - 1]
+    }
+
+    pub fn replica_mut(&mut self, id: BrokerId) -> &mut Replica {
+        &mut self.replicas[id.0 as usize - 1]
+    }
+
+    pub fn node(&self, id: BrokerId) -> &Node {
+        &self.replica(id).node
+    }
+
+    pub fn link(&self, from: BrokerId, to: BrokerId) -> &Link {
+        &self.links[((from.0 - 1) * self.setup.brokers + to.0 - 1) as usize]
+    }
+
+    fn link_mut(&mut self, from: BrokerId, to: BrokerId) -> &mut Link {
+        &mut self.links[((from.0 - 1) * self.setup.brokers + to.0 - 1) as usize]
+    }
+
+    /// Whether the step can change anything.
+    pub fn enables(&self, (id, action): Step) -> bool {
+        let Replica {
+            node,
+            recovery,
+            snapshot,
+        } = self.replica(id);
+        let raft = &node.raft;
+        match action {
+            Action::Run(operation, _) | Action::Start(operation) => match operation {
+                Operation::Campaign => {
+                    let may = recovery.phase.may_campaign(raft.term(), raft.last());
+                    may && !raft.leads() && raft.members().is_voter(id)
+                }
+                Operation::Propose | Operation::Reassign(_) => raft.leads() && !raft.gives_up(),
+                Operation::Replicate => raft.leads(),
+                Operation::Transfer(to) => raft.leads() && to != id && raft.members().is_voter(to),
+                Operation::Recover => recovery.phase == Phase::New || recovery.phase.is_lost(),
+            },
+            Action::Request(to) => !self.link(id, to).requests.is_empty(),
+            Action::Response(to) => !self.link(id, to).responses.is_empty(),
+            Action::Sync => !node.is_synced(),
+            Action::Crash => true,
+            Action::Checkpoint => {
+                let checkpoint = node.hands.durable.checkpoint.as_ref();
+                node.is_synced() && checkpoint.map(|state| state.last) != node.hands.applied
+            }
+            Action::Purge => {
+                let first = node.hands.log.first();
+                first.is_some_and(|entry| entry.log_id.index < end_of(node.hands.applied))
+            }
+            Action::FinishSnapshot => snapshot.is_some(),
+            Action::Damage => self.may_damage(id),
+            Action::Recreate => self.may_recreate(id),
+        }
+    }
+
+    /// Takes an enabled step, and checks the invariants.
+    pub fn step(&mut self, (id, action): Step) {
+        // The model has no clock: every lease has expired by the next step.
+        self.now += 2 * LEASE;
+        match action {
+            Action::Run(operation, scope) => {
+                self.connect(scope.reachable.with(id));
+                if matches!(operation, Operation::Propose | Operation::Reassign(_)) {
+                    // The probes end first, so that the leader sends the entry as it appends it.
+                    let hops = u8::MAX;
+                    self.deliver_all(Scope { hops, ..scope });
+                }
+                self.start(id, operation, scope);
+                self.deliver_all(scope);
+                self.disconnect(self.all());
+            }
+            Action::Start(operation) => self.start(id, operation, Scope::all_of(self.all())),
+            Action::Request(to) => self.deliver_request(id, to),
+            Action::Response(to) => self.deliver_response(id, to),
+            Action::Sync => self.with(id, |node, now| node.sync(now, usize::MAX)),
+            Action::Crash => self.restart(id, |replica, now| {
+                replica.node = replica.node.clone().crash(now, |_| 0);
+                replica.recovery.restart(&replica.node);
+            }),
+            Action::Checkpoint => self.with(id, |node, now| {
+                node.checkpoint();
+                node.sync(now, usize::MAX);
+            }),
+            Action::Purge => self.with(id, |node, _| node.purge(0)),
+            Action::FinishSnapshot => {
+                let snapshot = self.replica_mut(id).snapshot.take().expect("enabled");
+                self.history.check_snapshot(&snapshot);
+                self.with(id, |node, now| node.copied(now, snapshot));
+            }
+            Action::Damage => self.restart(id, Replica::damage),
+            Action::Recreate => self.restart(id, Replica::recreate),
+        }
+        self.end_rebuilds();
+        self.check_invariants();
+    }
+
+    fn start(&mut self, id: BrokerId, operation: Operation, scope: Scope) {
+        match operation {
+            Operation::Campaign => self.with(id, |n, now| n.raft.ask_around(now, &mut n.hands)),
+            Operation::Propose => {
+                self.history.proposed += 1;
+                let payload = Payload::Normal(Command::LogStart(self.history.proposed));
+                self.with(id, |node, now| {
+                    let _ = node.raft.propose(now, vec![payload], &mut node.hands);
+                });
+            }
+            Operation::Replicate => self.with(id, |n, now| n.raft.ask_followers(now, &mut n.hands)),
+            Operation::Transfer(to) => self.with(id, |n, _| n.raft.hand_over(to, &mut n.hands)),
+            Operation::Reassign(voters) => self.reassign(id, voters),
+            Operation::Recover => self.recover(id, scope),
+        }
+    }
+
+    /// Takes the step that the brokers' own planner chooses.
+    fn reassign(&mut self, id: BrokerId, voters: Set) {
+        let raft = &self.node(id).raft;
+        let members = Members {
+            configs: raft.members().configs.clone(),
+            learners: raft.members().learners().collect(),
+            committed: raft.members_are_committed(),
+        };
+        let standing = |broker| match raft.followers().iter().find(|f| f.id == broker) {
+            _ if broker == id => Standing::CaughtUp,
+            _ if !self.connected.has(broker) => Standing::Away,
+            Some(follower) if follower.matched >= raft.end() => Standing::CaughtUp,
+            Some(follower) if follower.matched >= end_of(raft.membership().log_id) => {
+                Standing::Informed
+            }
+            _ => Standing::Uninformed,
+        };
+        let wanted = Wanted {
+            voters: voters.iter().collect(),
+            ..Wanted::default()
+        };
+        let change = match next_step(&wanted, &members, id, standing) {
+            membership::Step::AddLearners(new) => Change::AddLearners(new),
+            membership::Step::ChangeVoters(voters) => Change::Voters(voters),
+            membership::Step::RemoveLearners(gone) => Change::RemoveLearners(gone),
+            membership::Step::HandOver(to) => {
+                return self.with(id, |node, _| node.raft.hand_over(to, &mut node.hands));
+            }
+            membership::Step::Wait | membership::Step::Done => return,
+        };
+        self.change_members(id, &change);
+    }
+
+    pub fn change_members(&mut self, id: BrokerId, change: &Change) {
+        self.with(id, |node, now| {
+            let _ = node.raft.change_members(now, change, &mut node.hands);
+        });
+    }
+
+    /// Lets a replica act, sends its messages, and applies what it has committed.
+    pub fn with(&mut self, id: BrokerId, act: impl FnOnce(&mut Node, Instant)) {
+        let (now, connected) = (self.now, self.connected);
+        let node = &mut self.replica_mut(id).node;
+        node.hands.reached.clear();
+        if connected.has(id) {
+            node.hands.reached.extend(connected.iter());
+        }
+        act(node, now);
+        for effect in std::mem::take(&mut node.hands.effects) {
+            match effect {
+                Effect::Ask(to, request, ask) => {
+                    let packet = Packet::Ask(request, ask);
+                    self.link_mut(id, to).requests.push_back(packet);
+                }
+                Effect::Offer(to, request, vote, snapshot) => {
+                    let packet = Packet::Offer(request, vote, snapshot);
+                    self.link_mut(id, to).requests.push_back(packet);
+                }
+                Effect::Answer(to, answer) => self.respond(id, to, answer),
+            }
+        }
+        let replica = &mut self.replicas[id.0 as usize - 1];
+        let recovery = &mut replica.recovery;
+        recovery.phase = recovery.phase.with_log(replica.node.raft.last());
+        if replica.snapshot.is_none() {
+            while let Some(entry) = replica.node.next_to_apply() {
+                self.history.applied(&entry, replica.node.raft.term());
+            }
+        }
+        self.check_election(id);
+    }
+
+    fn respond(&mut self, from: BrokerId, (to, tagged): To, answer: Answer) {
+        let link = self.link_mut(to, from);
+        let request = tagged ^ link.epoch << EPOCH_SHIFT;
+        if request > 0 && request >> EPOCH_SHIFT == 0 {
+            link.responses.push_back(Packet::Answer(request, answer));
+        }
+    }
+
+    fn deliver_request(&mut self, from: BrokerId, to: BrokerId) {
+        let link = self.link_mut(from, to);
+        let epoch = link.epoch << EPOCH_SHIFT;
+        let Some(packet) = link.requests.pop_front() else {
+            return;
+        };
+        let leader = |term| Request::Leader { term };
+        let (request, guarded) = match &packet {
+            Packet::Ask(request, Ask::Append { append, .. }) => (request, leader(append.vote.term)),
+            Packet::Ask(request, Ask::HandOver { from, .. }) => (request, leader(from.term)),
+            Packet::Offer(request, vote, _) => (request, leader(vote.term)),
+            Packet::Ask(request, Ask::Vote(ballot)) => {
+                let (term, last) = (ballot.vote.term, ballot.last);
+                (request, Request::Candidate { term, last })
+            }
+            Packet::Answer(..) => unreachable!("responses have their own queue"),
+        };
+        let sender = (from, request | epoch);
+        if !self.replica(to).recovery.phase.admits(guarded) {
+            return self.respond(to, sender, Answer::Refused("guarded"));
+        }
+        match packet {
+            Packet::Ask(_, ask) => self.with(to, |node, now| {
+                let (raft, hands) = (&mut node.raft, &mut node.hands);
+                match ask {
+                    Ask::Append { append, .. } => raft.append(now, append, sender, hands),
+                    Ask::Vote(ballot) => raft.asked_to_vote(now, &ballot, sender, hands),
+                    Ask::HandOver { from, to, last } => {
+                        raft.handed_over(now, (from, to), last, hands);
+                    }
+                }
+            }),
+            Packet::Offer(_, vote, snapshot) => {
+                let mut accepted = false;
+                self.with(to, |node, now| {
+                    accepted = node
+                        .raft
+                        .offered(now, vote, &snapshot, sender, &mut node.hands);
+                });
+                if accepted {
+                    self.replica_mut(to).snapshot = Some(snapshot);
+                }
+            }
+            Packet::Answer(..) => {}
+        }
+    }
+
+    fn deliver_response(&mut self, from: BrokerId, to: BrokerId) {
+        if let Some(Packet::Answer(request, answer)) = self.link_mut(from, to).responses.pop_front()
+        {
+            // A follower that refuses is tried again when the connection is renewed.
+            self.with(from, |node, now| {
+                node.raft
+                    .answered(now, to, request, answer, &mut node.hands);
+            });
+        }
+    }
+
+    /// Delivers messages in waves. Between two waves the replicas sync, and leaders announce commits.
+    pub fn deliver_all(&mut self, scope: Scope) {
+        let connected = self.connected;
+        for hop in 0.. {
+            for id in connected.iter() {
+                if !scope.unsynced.has(id) && !self.node(id).is_synced() {
+                    self.with(id, |node, now| node.sync(now, usize::MAX));
+                }
+                if self.node(id).raft.untold().is_some() {
+                    self.with(id, |node, now| {
+                        let at_once = |_| Duration::ZERO;
+                        node.raft.tell_commits(now, at_once, &mut node.hands);
+                    });
+                }
+            }
+            let mut wave = Vec::new();
+            for from in connected.iter() {
+                for to in connected.iter() {
+                    let link = self.link(from, to);
+                    if link.requests.len() + link.responses.len() > 0 {
+                        wave.push((from, to, link.requests.len(), link.responses.len()));
+                    }
+                }
+            }
+            if wave.is_empty() || hop == scope.hops {
+                assert!(hop < u8::MAX, "messages never stop");
+                return;
+            }
+            for (from, to, requests, responses) in wave {
+                (0..requests).for_each(|_| self.deliver_request(from, to));
+                (0..responses).for_each(|_| self.deliver_response(from, to));
+            }
+        }
+    }
+
+    /// Replaces all connections by new ones between `replicas`.
+    pub fn connect(&mut self, replicas: Set) {
+        self.disconnect(self.all());
+        self.connected = replicas;
+        for id in replicas.iter() {
+            if self.node(id).raft.leads() {
+                self.with(id, |node, now| {
+                    for to in replicas.iter() {
+                        node.raft.connected(now, to, &mut node.hands);
+                    }
+                });
+            }
+        }
+    }
+
+    /// Breaks the connections from and to `replicas`.
+    fn disconnect(&mut self, replicas: Set) {
+        for from in self.all().iter() {
+            for to in self.all().iter() {
+                if replicas.has(from) || replicas.has(to) {
+                    let link = self.link_mut(from, to);
+                    link.epoch += 1;
+                    link.requests.clear();
+                    link.responses.clear();
+                }
+            }
+        }
+        if replicas == self.all() {
+            self.connected = Set(0);
+        }
+    }
+
+    fn restart(&mut self, id: BrokerId, restart: impl FnOnce(&mut Replica, Instant)) {
+        let now = self.now;
+        let replica = self.replica_mut(id);
+        replica.snapshot = None;
+        restart(replica, now);
+        self.disconnect(Set(0).with(id));
+        for other in self.connected.iter() {
+            self.with(other, |node, now| {
+                node.raft.connected(now, id, &mut node.hands);
+            });
+        }
+    }
+}
