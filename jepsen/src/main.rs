@@ -32,15 +32,16 @@ struct Run {
     /// The same seed gives the same schedule of faults
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Any of append, plain, txn, group, large, transfers, churn, queue, many
+    /// Any of append, plain, txn, group, large, transfers, churn, queue, retention, many
     #[arg(
         long,
         value_delimiter = ',',
-        default_value = "append,plain,txn,group,transfers,churn,queue"
+        default_value = "append,plain,txn,group,transfers,churn,queue,retention"
     )]
     workload: Vec<String>,
     /// Any of kill, pause, restart, partition, slow, lossy, power-loss, disk-error, disk-full,
-    /// disk-stall, disk-slow, damage, clock, move, drain, maintenance, join, busy; or none
+    /// disk-stall, disk-slow, damage, clock, move, drain, maintenance, join, move-crash,
+    /// join-damage, busy; or none
     #[arg(long, value_delimiter = ',', default_values = schedule::KINDS)]
     faults: Vec<String>,
     /// Whose brokers: tidelog, or kafka from the jars in the folder that KAFKA_LIBS names

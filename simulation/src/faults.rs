@@ -23,6 +23,8 @@ pub struct Faults {
     down: Vec<usize>,
     /// The longest time a message usually takes.
     latency: Duration,
+    /// Until then, a leader that is changing the members of a group may crash.
+    ambush_until: Duration,
 }
 
 impl Faults {
@@ -34,6 +36,7 @@ impl Faults {
             ends: Vec::new(),
             down: Vec::new(),
             latency,
+            ambush_until: Duration::ZERO,
         }
     }
 
@@ -46,6 +49,15 @@ impl Faults {
         self.ends = later;
         for (_, end) in due {
             self.finish(run, &end);
+        }
+        // Not always at the first change, which only adds learners.
+        if now < self.ambush_until
+            && let Some(leader) = run.cluster.leader_changing_members()
+            && self.random.one_in(6)
+        {
+            run.note(&format!("{leader} is changing members"));
+            self.ambush_until = Duration::ZERO;
+            self.crash(run, leader);
         }
         if self.next <= now {
             self.begin(run);
@@ -91,7 +103,7 @@ impl Faults {
         };
         let now = run.hosts.sim.elapsed();
         let until = now + self.random.millis(20, 2_500);
-        match self.random.below(10) {
+        match self.random.below(12) {
             0 => {
                 run.note(&format!("nothing passes from {one} to {other}"));
                 run.hosts.links.cut(one, other);
@@ -125,9 +137,18 @@ impl Faults {
                     self.crash(run, broker);
                 }
             }
-            7 if brokers == 5 => {
+            7 | 8 if brokers == 5 => {
                 run.cluster.change_members(&mut self.random);
                 self.ends.push((until, End::Members));
+                if self.random.one_in(2) {
+                    self.ambush_until = now + Duration::from_secs(3);
+                }
+            }
+            9 => {
+                self.crash(run, one);
+                if run.cluster.damage_journal(one) {
+                    run.note(&format!("the journal of {one} is corrupt"));
+                }
             }
             _ => self.crash(run, one),
         }

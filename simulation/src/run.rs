@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tidelog_replication::Node;
+use tidelog_replication::{Node, Role};
 
 const OBSERVE_EVERY: u32 = 5;
 
@@ -31,6 +31,24 @@ pub trait Cluster {
     fn change_members(&self, random: &mut Random);
     /// Takes back what is to be taken back of that.
     fn restore_members(&self) {}
+    /// Corrupts the journal of a broker that is down, unless the cluster could not recover from that.
+    /// Returns whether it did.
+    fn damage_journal(&self, _broker: usize) -> bool {
+        false
+    }
+
+    /// A broker that leads a group whose newest membership is not committed.
+    fn leader_changing_members(&self) -> Option<usize> {
+        let is_changing = |node: &Node| {
+            node.partitions().iter().any(|partition| {
+                let members = node.members(partition.spec().group);
+                matches!(partition.role(), Role::Leader { ready: true, .. })
+                    && members.is_some_and(|members| !members.committed)
+            })
+        };
+        let mut nodes = self.nodes().into_iter();
+        nodes.find_map(|(broker, node)| is_changing(&node).then_some(broker))
+    }
 
     /// Looks at all running brokers.
     fn observe(&self) {

@@ -15,6 +15,7 @@ use super::plain::PlainWriter;
 use super::queue::{self, DEAD_LETTERS, Member, QUEUE};
 use super::readers::Reader;
 use super::recorder::{Recorder, Timed};
+use super::retention::{self, RETENTION};
 use super::transfers::{self, Bank};
 use super::writers::Writer;
 use super::{APPENDED, MANY, Options, PLAIN, Run, TRANSACTED, TRANSFERRED, topics};
@@ -111,6 +112,11 @@ impl Clients {
                 }
                 // Brokers write them, and they are read at the end.
                 DEAD_LETTERS => {}
+                // It ends with the readers, as it reads in the end.
+                RETENTION => {
+                    let client = clients.reader(topic, partitions);
+                    clients.readers.spawn(retention::append_and_delete(client));
+                }
                 _ => {
                     let reader = clients.reader(topic, partitions);
                     clients.readers.spawn(Reader(reader).follow());

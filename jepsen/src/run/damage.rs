@@ -6,6 +6,7 @@
 //! serves the other partitions then and waits for a person (docs/operations.md).
 
 use std::fs::{self, File};
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
@@ -33,11 +34,13 @@ fn closed(dir: &Path, suffix: &str) -> Vec<PathBuf> {
     files
 }
 
-/// Flips one bit at `from` or later; false when there is nothing but zeros, as in a file not used
+/// Flips one bit in `range`; false when there is nothing but zeros, as in a file not used
 /// yet.
-fn flip(path: &Path, from: usize, random: &mut Random) -> Result<bool> {
+fn flip(path: &Path, range: Range<usize>, random: &mut Random) -> Result<bool> {
     let bytes = fs::read(path)?;
-    let used: Vec<usize> = (from..bytes.len()).filter(|at| bytes[*at] != 0).collect();
+    let used: Vec<usize> = (range.start..range.end.min(bytes.len()))
+        .filter(|at| bytes[*at] != 0)
+        .collect();
     if used.is_empty() {
         return Ok(false);
     }
@@ -63,7 +66,7 @@ pub fn damage(data_dir: &Path, random: &mut Random) -> Result<Vec<String>> {
     }
     for _ in 0..3.min(segments.len()) {
         let path = random.pick(&segments.iter().collect::<Vec<_>>());
-        if flip(path, 0, random)? {
+        if flip(path, 0..usize::MAX, random)? {
             done.push(format!("flipped a bit in {}", path.display()));
         }
     }
@@ -71,7 +74,7 @@ pub fn damage(data_dir: &Path, random: &mut Random) -> Result<Vec<String>> {
         let path = random.pick(&indexes.iter().collect::<Vec<_>>());
         // Nothing says whether an entry of a time index is right.
         let is_told = path.extension().is_some_and(|kind| kind == "index");
-        if is_told && random.between(0, 2) == 0 && flip(path, 0, random)? {
+        if is_told && random.between(0, 2) == 0 && flip(path, 0..usize::MAX, random)? {
             done.push(format!("flipped a bit in {}", path.display()));
         } else {
             let length = fs::metadata(path)?.len();
@@ -85,11 +88,32 @@ pub fn damage(data_dir: &Path, random: &mut Random) -> Result<Vec<String>> {
     let journals = closed(&data_dir.join("journal"), "journal");
     if random.between(0, 2) == 0
         && let Some(path) = journals.last()
-        && flip(path, JOURNAL_HEAD, random)?
+        && flip(path, JOURNAL_HEAD..usize::MAX, random)?
     {
         done.push(format!("flipped a bit in {}", path.display()));
     }
     Ok(done)
+}
+
+/// Corrupts the start of the oldest journal file of a broker that is down, so that the broker rebuilds
+/// all its replicas. Returns what was done.
+///
+/// # Errors
+/// When the file cannot be read or written.
+pub fn damage_journal(data_dir: &Path, random: &mut Random) -> Result<Vec<String>> {
+    /// Later batches must follow: corruption of the last one looks like an interrupted write.
+    const INTACT_FROM: usize = 256 * 1024;
+    let journals = files(&data_dir.join("journal"), "journal");
+    let Some(path) = journals.first() else {
+        return Ok(Vec::new());
+    };
+    let is_long = fs::read(path)?
+        .iter()
+        .skip(INTACT_FROM)
+        .any(|byte| *byte != 0);
+    let flipped = is_long && flip(path, JOURNAL_HEAD..2 * JOURNAL_HEAD, random)?;
+    let done = flipped.then(|| format!("flipped a bit in {}", path.display()));
+    Ok(done.into_iter().collect())
 }
 
 #[cfg(test)]

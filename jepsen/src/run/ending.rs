@@ -12,6 +12,7 @@ use super::queue::DEAD_LETTERS;
 use super::readers::Reader;
 use super::recorder::Recorder;
 use super::replicas::{self, Stored};
+use super::retention::RETENTION;
 use super::verdict::Verdict;
 use super::{Options, Run, TRANSFERRED, churn, letters, topics, transfers};
 use crate::history::{Kind, Op, ProcessId};
@@ -58,6 +59,7 @@ pub async fn read_topics(
         let read = match topic {
             TRANSFERRED => transfers::last_snapshot(&client).await,
             DEAD_LETTERS => letters::read(&client).await,
+            RETENTION => continue,
             _ => Reader(client).read_all(None).await,
         };
         if let Err(error) = read {
@@ -88,9 +90,13 @@ pub async fn read_topics(
 async fn compare_replicas(nemesis: &Nemesis, topic: &str, partitions: i32) -> Result<Vec<String>> {
     let admin = Admin::new(nemesis.run.client()).await?;
     let described = admin.describe_topic(topic).await?;
-    let places = (0..partitions).map(|p| (topic.to_owned(), p, StartPosition::Latest));
+    let places = |at| (0..partitions).map(move |p| (topic.to_owned(), p, at));
     let mut differing = Vec::new();
-    let ends = admin.offsets(places).await?;
+    let ends = admin.offsets(places(StartPosition::Latest)).await?;
+    let start = match topic {
+        RETENTION => admin.offsets(places(StartPosition::Earliest)).await?[0].2,
+        _ => 0,
+    };
     for some in ends.chunks(AT_ONCE) {
         let mut comparing = JoinSet::new();
         for (_, partition, end) in some.iter().cloned() {
@@ -102,7 +108,7 @@ async fn compare_replicas(nemesis: &Nemesis, topic: &str, partitions: i32) -> Re
             comparing.spawn(async move {
                 let mut copies: Vec<Stored> = Vec::new();
                 for address in &addresses {
-                    copies.push(replicas::read(address, &topic, partition, end).await?);
+                    copies.push(replicas::read(address, &topic, partition, start..end).await?);
                 }
                 let compacted = topic == TRANSFERRED;
                 let differ = copies.iter().any(|copy| match compacted {

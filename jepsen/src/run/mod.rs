@@ -7,7 +7,7 @@
 //! - [`schedule`]: which faults when, from the seed. [`nemesis`]: makes them happen; [`members`]:
 //!   those that move replicas.
 //! - [`clients`]: who is there; [`writers`], [`plain`], [`readers`], [`transfers`], [`churn`],
-//!   [`queue`]: what they do. [`recorder`]: what they were told and when. [`wire`]: requests without
+//!   [`queue`], [`retention`]: what they do. [`recorder`]: what they were told and when. [`wire`]: requests without
 //!   a client; [`share_session`]: those of a queue's members. [`letters`]: what they gave up.
 //! - [`calm`]: what must stay as it is where machines are only busy.
 //! - [`ending`]: what is read at the end. [`replicas`]: what each broker has stored. [`verdict`]:
@@ -34,6 +34,7 @@ pub mod random;
 pub mod readers;
 pub mod recorder;
 pub mod replicas;
+pub mod retention;
 pub mod schedule;
 pub mod share_session;
 pub mod transfers;
@@ -59,18 +60,19 @@ use peer::Peer;
 use process::Process;
 use queue::{DEAD_LETTERS, QUEUE};
 use recorder::Recorder;
+use retention::RETENTION;
 use verdict::Verdict;
 
 /// Brokers of a run, and replicas of its topics.
 pub const BROKERS: i32 = 3;
-/// Brokers of a run in which replicas move. The last is not there at first.
+/// Brokers of a run in which replicas move. The fourth joins at the start, and the fifth later.
 const BROKERS_OF_MOVES: i32 = 5;
 
 /// After the last healing, before everything is read.
 const SETTLE: Duration = Duration::from_secs(8);
 
 /// The workloads there are.
-pub const WORKLOADS: [&str; 9] = [
+pub const WORKLOADS: [&str; 10] = [
     "append",
     "plain",
     "txn",
@@ -80,6 +82,7 @@ pub const WORKLOADS: [&str; 9] = [
     "churn",
     "many",
     queue::QUEUE,
+    RETENTION,
 ];
 
 /// What a run is told to do.
@@ -262,7 +265,6 @@ pub async fn run(mut options: Options) -> Result<Verdict> {
 
 fn nemesis(options: &Options, network: Network, has_disks: bool) -> Result<Nemesis> {
     let count = options.brokers();
-    let seeds = if options.moves() { count - 1 } else { count };
     let brokers: Result<Vec<Process>> = (1..=count)
         .map(|id| {
             let name = format!("disk-{id}");
@@ -273,13 +275,13 @@ fn nemesis(options: &Options, network: Network, has_disks: bool) -> Result<Nemes
             let mut broker = Process::new(
                 &network,
                 id,
-                seeds,
+                BROKERS,
                 &options.dir,
                 &options.peer,
                 disk.transpose()?,
                 clock.transpose()?,
             )?;
-            broker.away = id > seeds;
+            broker.away = id == BROKERS_OF_MOVES;
             Ok(broker)
         })
         .collect();
@@ -333,6 +335,9 @@ pub fn topics(options: &Options) -> Vec<(&'static str, i32)> {
         topics.push((QUEUE, options.partitions));
         topics.push((DEAD_LETTERS, 1));
     }
+    if has(&[RETENTION]) {
+        topics.push((RETENTION, 1));
+    }
     topics
 }
 
@@ -345,6 +350,7 @@ fn configs(topic: &str) -> Vec<(String, String)> {
             ("min.cleanable.dirty.ratio", "0.05"),
         ],
         DEAD_LETTERS => &[("errors.deadletterqueue.group.enable", "true")],
+        RETENTION => &retention::CONFIGS,
         _ => &[("segment.bytes", "1048576"), ("segment.ms", "10000")],
     };
     let configs = configs.iter();

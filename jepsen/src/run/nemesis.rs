@@ -1,6 +1,7 @@
 //! Does what the schedule says, and undoes it.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +25,10 @@ use super::schedule::{Fault, Step, Who};
 
 /// A broker whose disk fails must have ended by then.
 const END_LIMIT: Duration = Duration::from_secs(10);
+
+/// A broker that joins is usually a voter of the metadata group after this.
+const JOIN_TIME: Duration = Duration::from_secs(2);
+const CRASHES_DURING_MOVES: usize = 3;
 
 /// A narrow link: a few requests a second of the size the writers make.
 const NARROW: &str = "tbf rate 400kbit burst 16kb latency 400ms";
@@ -152,22 +157,26 @@ impl Nemesis {
             Fault::DiskError(who) | Fault::DiskFull(who) | Fault::DiskStall(who) => who,
             Fault::DiskSlow(who) | Fault::Damage(who) | Fault::Clock(who, _) => who,
             Fault::Join => {
-                for broker in &mut self.brokers {
-                    broker.away = false;
-                }
-                self.start_all()?;
+                self.join()?;
                 return Ok(vec![self.brokers.len() as i32]);
+            }
+            Fault::JoinDamage(id) => {
+                self.join()?;
+                sleep(JOIN_TIME).await;
+                self.damage(id, damage::damage_journal)?;
+                return Ok(vec![id]);
             }
             Fault::Busy => {
                 self.busy = Some(Busy::start(self.busy_loops)?);
                 return Ok(self.resolve(Who::All).await);
             }
             Fault::Move(seed) => {
-                let here = self.brokers.iter().filter(|broker| !broker.away);
-                let here: Vec<i32> = here.map(|broker| broker.id).collect();
-                self.members.move_some(&self.run, seed, &here).await;
+                self.members
+                    .move_some(&self.run, seed, &self.present())
+                    .await;
                 return Ok(Vec::new());
             }
+            Fault::MoveCrash(seed) => return self.crash_during_moves(seed).await,
             // One that has not joined yet cannot be told anything.
             Fault::Drain(id) | Fault::Maintenance(id) if self.broker(id).away => {
                 return Ok(Vec::new());
@@ -198,7 +207,7 @@ impl Nemesis {
                 Fault::Restart(_) => self.restart(*id).await?,
                 Fault::DiskFull(_) if !self.off.contains(id) => self.disk(*id)?.fill()?,
                 Fault::DiskStall(_) if !self.off.contains(id) => self.disk(*id)?.freeze()?,
-                Fault::Damage(_) => self.damage(*id)?,
+                Fault::Damage(_) => self.damage(*id, damage::damage)?,
                 Fault::Clock(_, seconds) => self.broker(*id).set_clock(seconds)?,
                 _ => {}
             }
@@ -235,21 +244,69 @@ impl Nemesis {
         broker.start(&peer)
     }
 
-    fn damage(&mut self, id: i32) -> Result<()> {
+    /// The brokers that are in the cluster.
+    fn present(&self) -> Vec<i32> {
+        let present = self.brokers.iter().filter(|broker| !broker.away);
+        present.map(|broker| broker.id).collect()
+    }
+
+    /// Starts the brokers that have not joined yet.
+    fn join(&mut self) -> Result<()> {
+        for broker in &mut self.brokers {
+            if std::mem::take(&mut broker.away) && !self.off.contains(&broker.id) {
+                broker.start(&self.peer)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Starts reassignments, and kills brokers at the intervals of their steps. Returns those brokers.
+    async fn crash_during_moves(&mut self, seed: u64) -> Result<Vec<i32>> {
+        let (mut random, present) = (Random::new(seed), self.present());
+        self.members.move_some(&self.run, seed, &present).await;
+        let mut killed = Vec::new();
+        for _ in 0..CRASHES_DURING_MOVES {
+            sleep(Duration::from_millis(random.between(20, 400))).await;
+            let id = random.pick(&present);
+            if !self.off.contains(&id) {
+                self.kill_and_start(id, |_| Ok(()))?;
+                killed.push(id);
+            }
+        }
+        Ok(killed)
+    }
+
+    fn damage(
+        &mut self,
+        id: i32,
+        damage: fn(&Path, &mut Random) -> Result<Vec<String>>,
+    ) -> Result<()> {
         // One that has not joined yet has nothing.
         if self.off.contains(&id) || self.broker(id).away {
             return Ok(());
         }
-        let peer = self.peer.clone();
         let seed = self.recorder.now_ms();
+        self.kill_and_start(id, |data_dir| {
+            for line in damage(data_dir, &mut Random::new(seed))? {
+                println!("            {line}");
+            }
+            Ok(())
+        })
+    }
+
+    /// Kills a broker, runs `meanwhile` on its data directory, and starts it again.
+    fn kill_and_start(
+        &mut self,
+        id: i32,
+        meanwhile: impl FnOnce(&Path) -> Result<()>,
+    ) -> Result<()> {
+        let peer = self.peer.clone();
         let broker = self.broker(id);
         broker.kill();
         if let Some(disk) = &mut broker.disk {
             disk.thaw();
         }
-        for line in damage::damage(&broker.data_dir, &mut Random::new(seed))? {
-            println!("            {line}");
-        }
+        meanwhile(&broker.data_dir)?;
         broker.start(&peer)
     }
 

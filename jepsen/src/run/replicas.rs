@@ -1,6 +1,7 @@
 //! What each broker has stored, asked of it alone, byte by byte.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
@@ -59,14 +60,19 @@ impl Stored {
     }
 }
 
-/// The batches of one partition below `end`, as the broker at `address` stores them.
+/// The batches of one partition at `offsets`, as the broker at `address` stores them.
 ///
 /// # Errors
 /// When they are not all there within a minute.
-pub async fn read(address: &str, topic: &str, partition: i32, end: i64) -> Result<Stored> {
+pub async fn read(
+    address: &str,
+    topic: &str,
+    partition: i32,
+    offsets: Range<i64>,
+) -> Result<Stored> {
     let deadline = Instant::now() + READ_LIMIT;
     let mut stored = Vec::new();
-    let mut next = 0;
+    let (mut next, end) = (offsets.start, offsets.end);
     let mut last = anyhow::anyhow!("nothing came");
     while next < end {
         if Instant::now() > deadline {

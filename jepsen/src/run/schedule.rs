@@ -69,6 +69,10 @@ pub enum Fault {
     Move(u64),
     /// Everything is moved away from this broker, until healed.
     Drain(i32),
+    /// As `Move`, and brokers are killed and restarted one after another while the partitions move.
+    MoveCrash(u64),
+    /// The last broker joins; then kill -9 of this one, whose journal is corrupt at its restart.
+    JoinDamage(i32),
     /// This broker is to lead nothing, until healed.
     Maintenance(i32),
     /// The last broker joins, and stays.
@@ -84,7 +88,7 @@ impl fmt::Display for Fault {
 }
 
 /// The kinds of faults a run may be limited to.
-pub const KINDS: [&str; 18] = [
+pub const KINDS: [&str; 20] = [
     "kill",
     "pause",
     "restart",
@@ -102,6 +106,8 @@ pub const KINDS: [&str; 18] = [
     "drain",
     "maintenance",
     "join",
+    "move-crash",
+    "join-damage",
     BUSY,
 ];
 
@@ -110,7 +116,14 @@ pub const BUSY: &str = "busy";
 
 /// Those that change who holds what; with any of them there are five brokers, the last of which
 /// joins.
-pub const MEMBER_KINDS: [&str; 4] = ["move", "drain", "maintenance", "join"];
+pub const MEMBER_KINDS: [&str; 6] = [
+    "move",
+    "drain",
+    "maintenance",
+    "join",
+    "move-crash",
+    "join-damage",
+];
 
 /// Those that need a disk of its own for each broker.
 pub const DISK_KINDS: [&str; 5] = [
@@ -184,6 +197,8 @@ fn fault(random: &mut Random, kind: &str, brokers: i32, damaged: i32) -> Fault {
         "drain" => Fault::Drain(one),
         "maintenance" => Fault::Maintenance(one),
         "join" => Fault::Join,
+        "move-crash" => Fault::MoveCrash(random.number()),
+        "join-damage" => Fault::JoinDamage(damaged),
         BUSY => Fault::Busy,
         _ => Fault::Cut(random.pick(&[
             Cut::Isolate(few),

@@ -191,7 +191,7 @@ fn is_of(line: &str, faults: &BTreeSet<String>) -> bool {
         return false;
     }
     (any(&["disk-full"]) && told(&["No space left", "no space left", "disk is full"]))
-        || (any(&["damage"]) && told(&["damaged", "corrupt"]))
+        || (any(&["damage", "join-damage"]) && told(&["damaged", "corrupt"]))
 }
 
 fn without_digits(line: &str) -> String {

@@ -22,8 +22,11 @@ use tidelog_replication::{BrokerId, GroupId, Node, Partition};
 
 /// Of each topic but those that come and go.
 const PARTITIONS: i32 = 2;
+/// The brokers in `seed.brokers`. A fourth joins them at the start.
+const SEEDS: usize = 3;
 /// It joins the others later, where there are so many.
 const JOINING: usize = 5;
+const REBUILD_MARKER: &str = "journal.rebuild";
 
 /// What outlives the brokers' crashes, and what their tasks share.
 pub struct Cluster {
@@ -45,7 +48,7 @@ type Replicas = BTreeMap<BrokerId, Option<Arc<Partition>>>;
 /// What the clients of a run do.
 pub fn workloads(random: &mut Random) -> BTreeSet<String> {
     let mut workloads = BTreeSet::from(["append".to_owned()]);
-    for workload in ["txn", "group", "transfers", "churn"] {
+    for workload in ["txn", "group", "transfers", "churn", "retention"] {
         if random.one_in(2) {
             workloads.insert(workload.to_owned());
         }
@@ -120,8 +123,7 @@ impl Cluster {
 
     fn config(&self, broker: usize) -> BrokerConfig {
         let mut config = BrokerConfig::default();
-        let first = (1..=self.brokers).filter(|b| *b != JOINING);
-        let seeds = first.map(|b| format!("{b}@{}", peer_address(b)));
+        let seeds = (1..=SEEDS).map(|b| format!("{b}@{}", peer_address(b)));
         let dir = self.dir.join(broker.to_string());
         let settings = [
             ("broker.id", broker.to_string()),
@@ -253,14 +255,20 @@ impl Cluster {
         indexes.all(|index| index >= metadata)
     }
 
-    /// Whether every replica is open where it belongs, and ends where the others do.
+    /// Whether a broker has replicas that are not rebuilt yet.
+    fn is_rebuilding(&self) -> bool {
+        let marker = |broker: usize| self.dir.join(broker.to_string()).join(REBUILD_MARKER);
+        (1..=self.brokers).any(|broker| marker(broker).exists())
+    }
+
+    /// Whether every replica is open where it belongs, and starts and ends where the others do.
     pub fn is_settled(&self) -> bool {
         let all = self.replicas();
+        let offsets = |r: &Arc<Partition>| r.log().log_start_offset()..r.log().log_end_offset();
         !all.is_empty()
+            && !self.is_rebuilding()
             && all.values().all(|(_, replicas)| {
-                let mut ends = replicas
-                    .values()
-                    .map(|r| r.as_ref().map(|r| r.log().log_end_offset()));
+                let mut ends = replicas.values().map(|r| r.as_ref().map(offsets));
                 let first = ends.next().flatten();
                 first.is_some() && ends.all(|end| end == first)
             })
@@ -367,6 +375,18 @@ impl run::Cluster for Cluster {
         state.changes.push(change);
         drop(state);
         self.history.lock().note(&format!("{change:?}"));
+    }
+
+    fn damage_journal(&self, broker: usize) -> bool {
+        let dir = self.dir.join(broker.to_string());
+        // A majority must stay intact, also of two replicas.
+        if self.is_rebuilding() || !dir.join("journal").exists() {
+            return false;
+        }
+        // What a broker does when it finds corruption, which the tests of `storage` cover.
+        std::fs::write(dir.join(REBUILD_MARKER), "").expect("the marker is written");
+        std::fs::remove_dir_all(dir.join("journal")).expect("the journal is removed");
+        true
     }
 
     fn restore_members(&self) {
