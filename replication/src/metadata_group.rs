@@ -30,6 +30,10 @@ impl Node {
     /// Proposes a metadata command on whichever broker leads the metadata group, and waits until it
     /// is applied *here*, so that a read after it sees it. Retries while a leader is being elected,
     /// at most `propose_timeout_ms`. A command of a later version than the first is `versioned`.
+    ///
+    /// # Errors
+    /// After [`ProposeError::NotLeader`] the command is not in the log and never will be. After any
+    /// other error it may still be applied, at most once.
     #[boxed]
     pub async fn propose_metadata(
         &self,
@@ -86,6 +90,7 @@ impl Node {
                         Ok((reply.index, reply.reply))
                     }
                     Ok(Body::ProposeReply(_)) => Err(ProposeError::NotLeader { leader: None }),
+                    // Commands are not idempotent: only one that was never sent may be sent again.
                     Err(crate::transport::RequestError::Disconnected(_)) => {
                         Err(ProposeError::NotLeader { leader: None })
                     }

@@ -39,8 +39,12 @@ const SMALL_CALL_BYTES_MAX: usize = 64 << 10;
 /// Why a request has no reply.
 #[derive(Debug, thiserror::Error)]
 pub enum RequestError {
+    /// The request was not sent.
     #[error("no connection to broker {0}")]
     Disconnected(BrokerId),
+    /// The request may have been carried out.
+    #[error("the connection to broker {0} was lost before it responded")]
+    ConnectionLost(BrokerId),
     #[error("broker {peer} refused: {reason}")]
     Refused { peer: BrokerId, reason: String },
     #[error("broker {0} did not answer in time")]
@@ -345,7 +349,7 @@ impl Peer {
                 reason: refused.reason,
             }),
             Ok(Ok(body)) => Ok(body),
-            Ok(Err(_)) => Err(RequestError::Disconnected(self.id)),
+            Ok(Err(_)) => Err(RequestError::ConnectionLost(self.id)),
             Err(_) => {
                 self.forget(request);
                 Err(RequestError::Timeout(self.id))
