@@ -103,13 +103,16 @@ impl Inbox {
 
 impl Group {
     pub(crate) fn post(self: &Arc<Self>, event: Event) {
+        if let Some(raft) = self.engine.openraft() {
+            return raft.post(event);
+        }
         if let Some(event) = self.inbox.put(event) {
             self.handle(event);
             self.work_off();
         }
     }
 
-    /// Has `act` done in its turn.
+    /// Has `act` done in its turn. Only for a group that runs on the core.
     pub(crate) fn have(
         self: &Arc<Self>,
         act: impl FnOnce(&mut Raft<ReplyTo>, &mut Hands<'_>) + Send + 'static,
@@ -158,8 +161,11 @@ impl Group {
         if self.has_ended() || self.is_stopping() {
             return;
         }
+        let Some(core) = self.engine.core() else {
+            return;
+        };
         let handled = catch_unwind(AssertUnwindSafe(|| {
-            let mut state = self.state.lock();
+            let mut state = core.lock();
             let mut hands = Hands {
                 group: self,
                 now: Instant::now(),

@@ -331,7 +331,8 @@ impl Peer {
         limit: Duration,
     ) -> Result<Body, RequestError> {
         let is_large = match &body {
-            Body::ReadLog(_) => true,
+            Body::ReadLog(_) | Body::Snapshot(_) => true,
+            Body::Append(append) => append.encoded_len() > SMALL_CALL_BYTES_MAX,
             Body::Call(call) => call.request.len() > SMALL_CALL_BYTES_MAX,
             _ => false,
         };
