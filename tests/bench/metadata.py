@@ -1,0 +1,296 @@
+#!/usr/bin/env python3
+"""Compares the metadata group of two Tidelog binaries: failover, topic creation, and idle CPU and memory.
+
+    tests/bench/metadata.py OLD_BINARY NEW_BINARY
+
+Each run starts three brokers on 127.0.0.1. The binaries take turns, and the table shows the median and the range
+of the runs. Linux only.
+"""
+
+import argparse
+import os
+import shutil
+import socket
+import statistics
+import struct
+import subprocess
+import tempfile
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+BROKERS = (1, 2, 3)
+PEER_PORT_OFFSET, HTTP_PORT_OFFSET = 10, 20
+METADATA, CREATE_TOPICS, INCREMENTAL_ALTER_CONFIGS = 3, 19, 44
+TOPIC_RESOURCE = 2
+LIMIT_SECONDS = 30
+# Brokers switch to their cheapest heartbeats ten seconds after the last append.
+SETTLE_SECONDS = 11
+# Longer than a leader's lease.
+QUIET_SECONDS = 0.7
+TOPICS, QUIET_TOPICS, FAILOVERS = 40, 5, 5
+
+
+def string(text: str) -> bytes:
+    return struct.pack(">h", len(text)) + text.encode()
+
+
+class Response:
+    """Reads the fields of a Kafka response in order."""
+
+    def __init__(self, data: bytes) -> None:
+        self.data = data
+
+    def number(self, kind: str) -> int:
+        size = struct.calcsize(kind)
+        (value,) = struct.unpack(f">{kind}", self.data[:size])
+        self.data = self.data[size:]
+        return int(value)
+
+    def skip_string(self) -> None:
+        length = max(self.number("h"), 0)
+        self.data = self.data[length:]
+
+
+class Cluster:
+    """Three brokers of one binary."""
+
+    def __init__(self, binary: Path, directory: Path, base_port: int) -> None:
+        self.binary, self.directory, self.base_port = binary, directory, base_port
+        self.processes: dict[int, subprocess.Popen[bytes]] = {}
+
+    def address(self, broker: int, offset: int = 0) -> str:
+        return f"127.0.0.1:{self.base_port + offset + broker}"
+
+    def start(self, broker: int) -> None:
+        settings = {
+            "broker.id": broker,
+            "listeners": self.address(broker),
+            "peer.listener": self.address(broker, PEER_PORT_OFFSET),
+            "http.listener": self.address(broker, HTTP_PORT_OFFSET),
+            "data.dir": self.directory / str(broker),
+            "seed.brokers": ",".join(
+                f"{b}@{self.address(b, PEER_PORT_OFFSET)}" for b in BROKERS
+            ),
+        }
+        command = [
+            str(self.binary),
+            "start",
+            *(f"--set={name}={value}" for name, value in settings.items()),
+        ]
+        with (self.directory / f"{broker}.log").open("ab") as log:
+            self.processes[broker] = subprocess.Popen(
+                command, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+            )
+
+    def kill(self, broker: int) -> None:
+        process = self.processes.pop(broker)
+        process.kill()
+        process.wait()
+
+    def request(self, broker: int, key: int, version: int, body: bytes) -> Response:
+        """Returns the response after its correlation id and throttle time."""
+        request = struct.pack(">hhi", key, version, 1) + string("bench") + body
+        with socket.create_connection(
+            ("127.0.0.1", self.base_port + broker), LIMIT_SECONDS
+        ) as connection:
+            connection.sendall(struct.pack(">i", len(request)) + request)
+            with connection.makefile("rb") as stream:
+                size = stream.read(4)
+                if len(size) < 4:
+                    raise ConnectionError(f"broker {broker} closed the connection")
+                return Response(stream.read(int.from_bytes(size, "big"))[8:])
+
+    def controller(self, broker: int) -> int | None:
+        """The metadata leader as `broker` reports it, once it sees all brokers."""
+        response = self.request(broker, METADATA, 4, struct.pack(">i?", 0, False))
+        brokers = response.number("i")
+        for _ in range(brokers):
+            response.number("i")
+            response.skip_string()
+            response.number("i")
+            response.skip_string()
+        response.skip_string()
+        controller = response.number("i")
+        return controller if brokers == len(BROKERS) and controller in BROKERS else None
+
+    def agreed_controller(self) -> int:
+        seen: set[int | None] = set()
+
+        def agree() -> bool:
+            seen.clear()
+            seen.update(self.controller(broker) for broker in BROKERS)
+            return len(seen) == 1 and None not in seen
+
+        wait_until("the brokers agree on a controller", agree)
+        return seen.pop() or 0
+
+    def create_topic(self, broker: int, name: str) -> bool:
+        """One partition with three replicas. The response comes once the partition has a leader."""
+        topic = string(name) + struct.pack(">ihii", 1, len(BROKERS), 0, 0)
+        body = (
+            struct.pack(">i", 1)
+            + topic
+            + struct.pack(">i?", LIMIT_SECONDS * 1000, False)
+        )
+        response = self.request(broker, CREATE_TOPICS, 4, body)
+        response.number("i")
+        response.skip_string()
+        return response.number("h") == 0
+
+    def alter_topic(self, broker: int, name: str) -> bool:
+        """A write that involves only the metadata group."""
+        setting = string("retention.ms") + b"\0" + string(str(time.time_ns() // 1000))
+        resource = (
+            bytes([TOPIC_RESOURCE]) + string(name) + struct.pack(">i", 1) + setting
+        )
+        response = self.request(
+            broker,
+            INCREMENTAL_ALTER_CONFIGS,
+            0,
+            struct.pack(">i", 1) + resource + b"\0",
+        )
+        response.number("i")
+        return response.number("h") == 0
+
+    def cpu_seconds(self) -> float:
+        # The clock id that clock_getcpuclockid(3) returns; /proc counts only in ticks of 10 ms.
+        return sum(
+            time.clock_gettime(~process.pid << 3 | 2)
+            for process in self.processes.values()
+        )
+
+    def memory_mib(self, field: str) -> float:
+        """A field of /proc/PID/status, of the broker where it is largest."""
+        paths = (Path(f"/proc/{p.pid}/status") for p in self.processes.values())
+        kib = (int(path.read_text().split(f"{field}:")[1].split()[0]) for path in paths)
+        return max(kib) / 1024
+
+
+def wait_until(what: str, condition: Callable[[], bool]) -> None:
+    deadline = time.monotonic() + LIMIT_SECONDS
+    while time.monotonic() < deadline:
+        try:
+            if condition():
+                return
+        except ConnectionError:
+            pass
+        time.sleep(0.001)
+    raise TimeoutError(f"not within {LIMIT_SECONDS} s: {what}")
+
+
+def creation_ms(cluster: Cluster, name: str, number: int) -> float:
+    began = time.perf_counter()
+    if not cluster.create_topic(BROKERS[number % len(BROKERS)], f"{name}-{number}"):
+        raise RuntimeError(f"topic {name}-{number} was not created")
+    return (time.perf_counter() - began) * 1000
+
+
+def failover_ms(cluster: Cluster, quiet_seconds: float) -> float:
+    """From `kill -9` of the controller until a write through another broker succeeds."""
+    controller = cluster.agreed_controller()
+    survivor = next(broker for broker in BROKERS if broker != controller)
+    wait_until("a write", lambda: cluster.alter_topic(survivor, "busy-0"))
+    time.sleep(quiet_seconds)
+    began = time.perf_counter()
+    cluster.kill(controller)
+    wait_until(
+        "a write after the failover", lambda: cluster.alter_topic(survivor, "busy-0")
+    )
+    took = time.perf_counter() - began
+    cluster.start(controller)
+    wait_until(
+        "a write through the restarted broker",
+        lambda: cluster.alter_topic(controller, "busy-0"),
+    )
+    return took * 1000
+
+
+def measure(cluster: Cluster, idle_seconds: float) -> dict[str, float]:
+    for broker in BROKERS:
+        cluster.start(broker)
+    cluster.agreed_controller()
+    time.sleep(SETTLE_SECONDS)
+    before = cluster.cpu_seconds()
+    time.sleep(idle_seconds)
+    figures = {
+        "idle CPU of three brokers, % of a core": (cluster.cpu_seconds() - before)
+        / idle_seconds
+        * 100,
+        "resident memory of an idle broker, MiB": cluster.memory_mib("VmRSS"),
+        "of that anonymous memory, MiB": cluster.memory_mib("RssAnon"),
+    }
+    busy = [creation_ms(cluster, "busy", number) for number in range(TOPICS)]
+    figures["topic creation, back to back, ms"] = statistics.median(busy)
+    quiet = []
+    for number in range(QUIET_TOPICS):
+        time.sleep(QUIET_SECONDS)
+        quiet.append(creation_ms(cluster, "quiet", number))
+    figures["topic creation in an idle cluster, ms"] = statistics.median(quiet)
+    idle = [failover_ms(cluster, QUIET_SECONDS) for _ in range(FAILOVERS)]
+    figures["failover of an idle controller, ms"] = statistics.median(idle)
+    figures["failover just after a write, ms"] = failover_ms(cluster, 0)
+    return figures
+
+
+def run(binary: Path, options: argparse.Namespace) -> dict[str, float]:
+    with tempfile.TemporaryDirectory(dir=options.work) as directory:
+        # How much of a binary is resident depends on how its file came into the page cache.
+        copy = Path(shutil.copy(binary, directory))
+        os.sync()
+        cluster = Cluster(copy, Path(directory), options.base_port)
+        try:
+            return measure(cluster, options.idle_seconds)
+        finally:
+            for broker in list(cluster.processes):
+                cluster.kill(broker)
+
+
+def cell(values: list[float]) -> str:
+    return f"{statistics.median(values):.2f} [{min(values):.2f}-{max(values):.2f}]"
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("old", type=Path, help="the binary to compare against")
+    parser.add_argument("new", type=Path, help="the binary under test")
+    parser.add_argument(
+        "--runs", type=int, default=3, help="runs per binary (default: 3)"
+    )
+    parser.add_argument(
+        "--idle-seconds",
+        type=float,
+        default=8,
+        help="how long idle CPU is sampled (default: 8)",
+    )
+    parser.add_argument(
+        "--base-port",
+        type=int,
+        default=19700,
+        help="the 23 ports after this one must be free",
+    )
+    parser.add_argument(
+        "--work",
+        type=Path,
+        help="where the brokers keep their data (default: the temp directory)",
+    )
+    options = parser.parse_args()
+    rounds = [
+        (run(options.old, options), run(options.new, options))
+        for _ in range(options.runs)
+    ]
+    print("| | old | new | new / old |\n|---|---|---|---|")
+    for name in rounds[0][0]:
+        old, new = (
+            [pair[0][name] for pair in rounds],
+            [pair[1][name] for pair in rounds],
+        )
+        print(
+            f"| {name} | {cell(old)} | {cell(new)} | {statistics.median(new) / statistics.median(old):.2f} |"
+        )
+
+
+if __name__ == "__main__":
+    main()
