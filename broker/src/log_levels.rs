@@ -12,6 +12,7 @@ pub const ROOT: &str = "root";
 /// Those that are there before anybody names another one below them.
 const LOGGERS: &[&str] = &[
     ROOT,
+    // Nothing logs by it, but settings may name it.
     "openraft",
     "tidelog",
     "tidelog_broker",

@@ -128,11 +128,6 @@ fn start_logging() {
         Some("") => "error",
         Some(filter) => filter,
     };
-    // openraft logs every election step and every retry; it is silent unless the filter names it.
-    let filter = &match filter.contains("openraft") {
-        true => filter.to_owned(),
-        false => format!("{filter},openraft=off"),
-    };
     let log = tracing_subscriber::fmt()
         .with_env_filter(EnvFilter::new(with_modules(filter)))
         .with_ansi(color::on(&std::io::stderr()))

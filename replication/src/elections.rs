@@ -4,6 +4,7 @@ use crate::detector::leader_lives;
 use crate::group::Group;
 use crate::ids::BrokerId;
 use crate::node::{METADATA_GROUP, NodeShared};
+use crate::raft::Raft;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -110,7 +111,7 @@ async fn look(
         }
         // Also where it has heard of a leader, which may have died before it sent an entry.
         let unformed = !group.has_voters();
-        if !unformed && !group.look(|r| r.may_campaign(group.context.broker)) {
+        if !unformed && !group.is_voter(shared.transport.identity.broker) {
             continue;
         }
         if unformed && group.id == METADATA_GROUP {
@@ -147,7 +148,7 @@ async fn look(
         let is_over = state.election.as_ref().is_none_or(|e| e.is_finished());
         // Without the others there is nothing to win, only time to lose for the rest.
         if is_over && group.has_living_majority() {
-            let turn = turn(state.since, group.look(|r| r.holds_back_until()), rank);
+            let turn = turn(state.since, group.look(Raft::holds_back_until), rank);
             let election = elect(shared.clone(), group.clone(), turn, places.clone());
             state.election = Some(tokio::spawn(election));
         }
@@ -176,7 +177,7 @@ async fn elect(shared: Arc<NodeShared>, group: Arc<Group>, turn: Instant, places
         _ => places.acquire().await.ok(),
     };
     let is_over = || leader_lives(&shared, &group) || group.is_stopping();
-    let holds_back = group.look(|r| r.holds_back_until()) > Some(Instant::now());
+    let holds_back = group.look(Raft::holds_back_until) > Some(Instant::now());
     if is_over() || holds_back {
         return;
     }
@@ -189,7 +190,7 @@ async fn elect(shared: Arc<NodeShared>, group: Arc<Group>, turn: Instant, places
     };
     let elected = async {
         // One that is refused keeps no other group waiting.
-        until(&group, || !group.look(|r| r.awaits_votes())).await;
+        until(&group, || !group.look(Raft::awaits_votes)).await;
         drop(place);
         until(&group, is_over).await;
     };

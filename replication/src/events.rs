@@ -103,16 +103,13 @@ impl Inbox {
 
 impl Group {
     pub(crate) fn post(self: &Arc<Self>, event: Event) {
-        if let Some(raft) = self.engine.openraft() {
-            return raft.post(event);
-        }
         if let Some(event) = self.inbox.put(event) {
             self.handle(event);
             self.work_off();
         }
     }
 
-    /// Has `act` done in its turn. Only for a group that runs on the core.
+    /// Has `act` done in its turn.
     pub(crate) fn have(
         self: &Arc<Self>,
         act: impl FnOnce(&mut Raft<ReplyTo>, &mut Hands<'_>) + Send + 'static,
@@ -161,11 +158,8 @@ impl Group {
         if self.has_ended() || self.is_stopping() {
             return;
         }
-        let Some(core) = self.engine.core() else {
-            return;
-        };
         let handled = catch_unwind(AssertUnwindSafe(|| {
-            let mut state = core.lock();
+            let mut state = self.state.lock();
             let mut hands = Hands {
                 group: self,
                 now: Instant::now(),

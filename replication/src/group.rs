@@ -3,16 +3,13 @@
 use crate::apply::Applying;
 use crate::catch_up::CatchUp;
 use crate::coming::Underway;
-use crate::engine::{Engine, RaftView};
 use crate::error::ProposeError;
 use crate::events::{Event, Inbox};
-use crate::host::MetadataEngine;
 use crate::ids::BrokerId;
 use crate::later::Later;
 use crate::leaders::LeaderTable;
 use crate::log_store::GroupLog;
-use crate::metadata_raft::MetadataRaft;
-use crate::node::{LeaderInfo, METADATA_GROUP};
+use crate::node::LeaderInfo;
 use crate::proposers::{Proposer, Proposers};
 use crate::raft::Raft;
 use crate::raft::members::Memberships;
@@ -62,30 +59,12 @@ pub struct State {
     pub used: Use,
 }
 
-impl State {
-    /// The state that the journal gave back.
-    fn recover(me: BrokerId, log: &GroupLog, machine: &GroupMachine) -> State {
-        let (vote, terms, in_log) = log.found();
-        let mut memberships = Memberships::new(machine.membership());
-        in_log
-            .into_iter()
-            .for_each(|membership| memberships.push(membership));
-        let applied = machine.applied_end();
-        State {
-            raft: Raft::new(me, vote, terms, applied, memberships),
-            committed: applied,
-            tells: false,
-            used: Use::Last(Instant::now()),
-        }
-    }
-}
-
 pub struct Group {
     pub id: GroupId,
     pub log: Arc<GroupLog>,
     pub machine: Arc<GroupMachine>,
     pub(crate) inbox: Inbox,
-    pub(crate) engine: Engine,
+    pub(crate) state: Mutex<State>,
     /// Who leads, as [`Told`].
     told: AtomicU64,
     pub(crate) proposers: Proposers,
@@ -142,13 +121,14 @@ impl Group {
         guard: Guard,
         context: GroupContext,
     ) -> Arc<Group> {
-        let host = &context.transport.host;
-        let engine = if id == METADATA_GROUP && host.metadata_engine() == MetadataEngine::Openraft {
-            Engine::Openraft(Box::new(MetadataRaft::new(&log, &machine, &context)))
-        } else {
-            Engine::Core(Mutex::new(State::recover(context.broker, &log, &machine)))
-        };
-        let told = engine.look(|raft| Told::new(raft.leader(), leader_epoch(raft.term())));
+        let (vote, terms, in_log) = log.found();
+        let mut memberships = Memberships::new(machine.membership());
+        in_log
+            .into_iter()
+            .for_each(|membership| memberships.push(membership));
+        let applied = machine.applied_end();
+        let raft = Raft::new(context.broker, vote, terms, applied, memberships);
+        let told = Told::new(raft.leader(), leader_epoch(raft.term()));
         if let Some(leader) = told.info() {
             context.leaders.remembered(id, leader);
             if let Machine::Partition(log) = &machine.machine {
@@ -161,7 +141,12 @@ impl Group {
             machine,
             inbox: Inbox::default(),
             told: AtomicU64::new(told.0),
-            engine,
+            state: Mutex::new(State {
+                raft,
+                committed: applied,
+                tells: false,
+                used: Use::Last(Instant::now()),
+            }),
             proposers: Proposers::default(),
             applying: Mutex::default(),
             answered: Waiters::default(),
@@ -174,9 +159,9 @@ impl Group {
         })
     }
 
-    /// Reads the Raft state.
-    pub(crate) fn look<T>(&self, look: impl FnOnce(&dyn RaftView) -> T) -> T {
-        self.engine.look(look)
+    /// Looks at the Raft core.
+    pub(crate) fn look<T>(&self, look: impl FnOnce(&Raft<ReplyTo>) -> T) -> T {
+        look(&self.state.lock().raft)
     }
 
     /// Tells the leader table and waiting requests who leads, if that is news.
@@ -257,9 +242,6 @@ impl Group {
         if self.founders.is_empty() || self.guard.is_lost() {
             return;
         }
-        if let Some(raft) = self.engine.openraft() {
-            return raft.form(&self.founders);
-        }
         self.have(|raft, hands| {
             let founders = &hands.group.clone().founders;
             raft.form(founders, hands);
@@ -268,9 +250,6 @@ impl Group {
 
     /// Stands for election, if the others would vote for this replica.
     pub fn stand(self: &Arc<Self>) {
-        if let Some(raft) = self.engine.openraft() {
-            return raft.campaign();
-        }
         self.have(|raft, hands| raft.ask_around(hands.now, hands));
     }
 
@@ -290,15 +269,14 @@ impl Group {
         leader == Some(self.context.broker) && leader_epoch(self.machine.applied_term()) >= epoch
     }
 
-    /// Follows a leader that lives, and has applied all that it missed. For partitions only.
+    /// Follows a leader that lives, and has applied all that it missed.
     pub fn is_abreast(&self) -> bool {
         let is_alive = |leader| self.context.transport.is_alive(leader);
         let applied = self.machine.applied_end();
-        let is_abreast = |state: &Mutex<State>| state.lock().raft.is_abreast(applied);
-        self.leader().0.is_some_and(is_alive) && self.engine.core().is_some_and(is_abreast)
+        self.leader().0.is_some_and(is_alive) && self.look(|raft| raft.is_abreast(applied))
     }
 
-    /// Queues a command. In a partition, the order of calls is the order in the log.
+    /// Queues a command; the order of calls is the order in the log.
     pub fn propose(
         self: &Arc<Self>,
         command: Command,
@@ -327,26 +305,7 @@ impl Group {
 
     /// Hands leadership to `to`.
     pub fn transfer_leader(self: &Arc<Self>, to: BrokerId) {
-        if let Some(raft) = self.engine.openraft() {
-            return raft.transfer_leader(to);
-        }
         self.have(move |raft, hands| raft.hand_over(to, hands));
-    }
-
-    /// On the leader, has every follower confirm that it still follows.
-    pub(crate) fn send_heartbeats(self: &Arc<Self>) {
-        if let Some(raft) = self.engine.openraft() {
-            return raft.heartbeat();
-        }
-        self.have(|raft, hands| raft.ask_followers(hands.now, hands));
-    }
-
-    /// There is a new connection to `peer`.
-    pub(crate) fn connected(self: &Arc<Self>, peer: BrokerId) {
-        if let Some(raft) = self.engine.openraft() {
-            return raft.resume(peer);
-        }
-        self.have(move |raft, hands| raft.connected(hands.now, peer, hands));
     }
 
     /// Index up to which each member is known to have the log, on the leader.
@@ -366,22 +325,22 @@ impl Group {
 
     /// The last log entry here, purged or not, synced or not.
     pub fn last_log_id(&self) -> Option<LogId> {
-        self.look(|raft| raft.last())
+        self.look(Raft::last)
     }
 
     /// One past the index of the last log entry here.
     pub fn log_end(&self) -> u64 {
-        self.look(|raft| raft.end())
+        self.look(Raft::end)
     }
 
     /// One past the last index that is committed, as far as is known here.
     pub fn committed_end(&self) -> u64 {
-        self.look(|raft| raft.committed())
+        self.look(Raft::committed)
     }
 
     /// Greatest term this replica has voted in or heard of.
     pub fn term(&self) -> u64 {
-        self.look(|raft| raft.term())
+        self.look(Raft::term)
     }
 
     /// Whether this replica has a log, or has voted.
@@ -461,10 +420,7 @@ impl Group {
         let Some(applied) = self.machine.applied_log_id() else {
             return;
         };
-        let mut state = match &self.engine {
-            Engine::Core(state) => state.lock(),
-            Engine::Openraft(raft) => return raft.purge(),
-        };
+        let mut state = self.state.lock();
         let sent = if keep_unsent {
             state.raft.sent_to_all()
         } else {
@@ -481,9 +437,6 @@ impl Group {
     pub async fn stop(&self) {
         const LOOK_AGAIN: Duration = Duration::from_millis(2);
         self.machine.stop();
-        if let Some(raft) = self.engine.openraft() {
-            raft.stop().await;
-        }
         while self.is_applying() {
             tokio::time::sleep(LOOK_AGAIN).await;
         }

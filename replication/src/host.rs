@@ -28,20 +28,6 @@ pub trait SimulatedHost: SimulatedNetwork {
     fn open_journal(&self, config: JournalConfig) -> Result<(Journal, Recovered), StorageError>;
     /// How long the next work on the disk takes.
     fn disk_time(&self) -> Duration;
-    /// The engine of this broker's replica of the metadata group.
-    fn metadata_engine(&self) -> MetadataEngine {
-        MetadataEngine::Openraft
-    }
-}
-
-/// The Raft implementation that a broker runs the metadata group on.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum MetadataEngine {
-    /// What every real broker uses.
-    Openraft,
-    /// The core that partitions use. The simulation mixes both in one group to check each against
-    /// the other.
-    Core,
 }
 
 impl Host {
@@ -50,13 +36,6 @@ impl Host {
         match self {
             Host::System => Network::System,
             Host::Simulated(host) => Network::Simulated(host.clone()),
-        }
-    }
-
-    pub(crate) fn metadata_engine(&self) -> MetadataEngine {
-        match self {
-            Host::System => MetadataEngine::Openraft,
-            Host::Simulated(host) => host.metadata_engine(),
         }
     }
 

@@ -1,6 +1,5 @@
 //! What peers' messages lead to here.
 
-use crate::engine::RaftView;
 use crate::events::Event;
 use crate::group::Group;
 use crate::ids::BrokerId;
@@ -110,7 +109,7 @@ impl Handler for Incoming {
             for group in shared.groups() {
                 // One that has just been elected hears of it in its turn.
                 if group.is_leader() || group.leader().0.is_none() {
-                    group.connected(peer);
+                    group.have(move |raft, hands| raft.connected(hands.now, peer, hands));
                 }
                 tokio::task::consume_budget().await;
             }
@@ -172,18 +171,10 @@ fn rebuild_state(group: &Arc<Group>, from: BrokerId, request: wire::RebuildState
         let id = group.id.0;
         return to.refuse(&format!("group {id} is being rebuilt here too"));
     }
-    let me = group.context.broker;
-    let respond = move |raft: &dyn RaftView| {
-        let state = ReplicaState::of(raft, me, phase);
-        to.send(Body::RebuildStateReply(state.to_wire()));
-    };
-    if let Some(raft) = group.engine.openraft() {
-        raft.resume(from);
-        return raft.look_at_log(respond);
-    }
     group.have(move |raft, hands| {
         raft.forget_follower(hands.now, from, hands);
-        respond(raft);
+        let state = ReplicaState::of(raft, hands.group.context.broker, phase);
+        to.send(Body::RebuildStateReply(state.to_wire()));
     });
 }
 

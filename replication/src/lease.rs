@@ -60,7 +60,7 @@ impl Group {
             if left.is_zero() {
                 return false;
             }
-            self.send_heartbeats();
+            self.have(|raft, hands| raft.ask_followers(hands.now, hands));
             let answered = async {
                 loop {
                     self.answered.register(&heard);

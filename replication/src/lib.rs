@@ -20,9 +20,6 @@
 //! `log_end` decides whether a replica may report the end of its log, using `broker_lease` and
 //! `interruptions`. `rebuild` restricts replicas that have lost their state or were added later.
 //!
-//! `engine` is the Raft implementation behind a group: `raft` for partitions, and openraft, through
-//! `metadata_raft`, for the metadata group.
-//!
 //! Data goes one way: `broker → replication → storage`.
 
 mod apply;
@@ -36,7 +33,6 @@ mod detector;
 mod disk_space;
 mod elect;
 mod elections;
-mod engine;
 pub mod error;
 mod events;
 mod group;
@@ -55,7 +51,6 @@ pub mod membership;
 mod mend;
 mod messages;
 mod metadata_group;
-mod metadata_raft;
 pub mod node;
 mod open_files;
 pub mod partition;

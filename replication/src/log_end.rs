@@ -52,9 +52,7 @@ impl Partition {
         let extend = |follower, heard| transport.leases.extend(follower, heard);
         let followed = self
             .group
-            .engine
-            .core()
-            .and_then(|state| state.lock().raft.followed_with(Instant::now(), extend));
+            .look(|raft| raft.followed_with(Instant::now(), extend));
         let leads = self.group.leader() == (Some(transport.identity.broker), epoch);
         let followed = followed.filter(|_| leads);
         followed.map_or(Duration::MAX, |at| transport.interruptions.age(at))

@@ -240,22 +240,6 @@ impl GroupLog {
         self.entries.lock().last_log_id()
     }
 
-    /// The last vote that was saved, though it need not be synced yet.
-    pub fn vote(&self) -> Option<Vote> {
-        self.entries.lock().vote
-    }
-
-    /// The last entry that is purged.
-    pub fn purged(&self) -> Option<LogId> {
-        self.entries.lock().purged
-    }
-
-    /// The index of the first entry in memory; 0 if there is none.
-    pub fn first_index(&self) -> u64 {
-        let entries = self.entries.lock();
-        entries.queue.front().map_or(0, |entry| entry.log_id.index)
-    }
-
     /// Whether it holds more than `bytes` of entries, one of them not above `applied`.
     pub fn holds_applied(&self, bytes: usize, applied: u64) -> bool {
         let entries = self.entries.lock();

@@ -195,10 +195,6 @@ impl Group {
     /// Writes the next members; true once they are committed.
     async fn change(self: &Arc<Self>, change: Change) -> bool {
         let (proposer, written) = Proposer::new(None);
-        if let Some(raft) = self.engine.openraft() {
-            raft.change_members(&change, proposer);
-            return matches!(written.await, Ok(Ok(_)));
-        }
         self.have(
             move |raft, hands| match raft.change_members(hands.now, &change, hands) {
                 Ok(entry) => hands.group.proposers.wait_for(entry, vec![proposer]),

@@ -146,16 +146,6 @@ impl Node {
         self.wait_for_metadata(index, deadline).await
     }
 
-    /// Checkpoints the metadata and purges their log now, so that a follower that is behind needs a
-    /// snapshot. For tests.
-    #[doc(hidden)]
-    pub fn compact_metadata_log(&self) {
-        let group = self.metadata_group();
-        if group.machine.checkpoint(&group.log).is_ok() {
-            group.purge(false);
-        }
-    }
-
     /// Leader of the metadata group: Kafka's *controller*.
     pub fn metadata_leader(&self) -> Option<BrokerId> {
         // A broker that is about to join has been told who leads before it is a member. One that

@@ -5,7 +5,6 @@ use crate::group::{Group, State};
 use crate::node::{METADATA_GROUP, NodeShared, end_after_failed_sync};
 use crate::open_files;
 use crate::state_machine::Machine;
-use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_storage::error::StorageError;
@@ -79,9 +78,7 @@ pub enum Use {
 
 impl Group {
     fn rest(&self, after: Duration) {
-        let Some(mut state) = self.engine.core().map(Mutex::lock) else {
-            return;
-        };
+        let mut state = self.state.lock();
         let is_idle = matches!(state.used, Use::Last(at) if at.elapsed() >= after);
         if is_idle && !self.is_applying() {
             let State { raft, used, .. } = &mut *state;
@@ -97,16 +94,14 @@ impl Group {
 
     /// Whether nothing was asked of it for so long.
     fn is_idle(&self, time: Duration) -> bool {
-        let is_idle = |state: &Mutex<State>| match state.lock().used {
+        match self.state.lock().used {
             Use::Last(at) => at.elapsed() >= time,
             Use::Rests => true,
-        };
-        self.engine.core().is_some_and(is_idle)
+        }
     }
 
     /// Whether it has given back what it can, as nothing was asked of it for long.
     pub(crate) fn rests(&self) -> bool {
-        let rests = |state: &Mutex<State>| matches!(state.lock().used, Use::Rests);
-        self.engine.core().is_some_and(rests)
+        matches!(self.state.lock().used, Use::Rests)
     }
 }

@@ -177,21 +177,6 @@ impl GroupMachine {
         })
     }
 
-    /// Replaces the metadata by a snapshot. The state and its log position change under one lock, so
-    /// that a checkpoint never pairs the new state with the old position.
-    pub(crate) fn restore_metadata(&self, manifest: &Manifest) -> io::Result<()> {
-        let mut applied = self.applied.lock();
-        if let Machine::Metadata(machine) = &self.machine {
-            let restored = machine.lock().restore(&manifest.bytes);
-            restored.map_err(io::Error::other)?;
-        }
-        applied.last = Some(manifest.last);
-        applied.membership = manifest.membership.clone();
-        drop(applied);
-        self.set_applied(manifest);
-        Ok(())
-    }
-
     /// All that a manifest names is here.
     pub(crate) fn set_applied(&self, manifest: &Manifest) {
         {

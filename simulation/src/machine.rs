@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tidelog_net::{SimulatedListener, SimulatedNetwork, SimulatedStream};
-use tidelog_replication::host::{MetadataEngine, SimulatedHost};
+use tidelog_replication::host::SimulatedHost;
 use tidelog_storage::error::StorageError;
 use tidelog_storage::journal::{Journal, JournalConfig, Recovered, Turns};
 use tokio::sync::Notify;
@@ -26,8 +26,6 @@ pub struct Machine {
     slowness: AtomicU64,
     /// It says that it has synced what it has not: to see whether that is noticed.
     lies: bool,
-    /// Takes effect at the next start.
-    metadata_engine: Mutex<MetadataEngine>,
 }
 
 impl Machine {
@@ -38,20 +36,11 @@ impl Machine {
             random: Mutex::new(random),
             slowness: AtomicU64::new(1),
             lies,
-            metadata_engine: Mutex::new(MetadataEngine::Openraft),
         })
     }
 
     pub fn set_slowness(&self, times: u64) {
         self.slowness.store(times, Ordering::Relaxed);
-    }
-
-    pub fn metadata_engine(&self) -> MetadataEngine {
-        *self.metadata_engine.lock()
-    }
-
-    pub fn set_metadata_engine(&self, engine: MetadataEngine) {
-        *self.metadata_engine.lock() = engine;
     }
 
     fn takes(&self, low_us: u64, high_us: u64) -> Duration {
@@ -105,10 +94,6 @@ impl SimulatedHost for Running {
 
     fn disk_time(&self) -> Duration {
         self.0.takes(20, 3_000)
-    }
-
-    fn metadata_engine(&self) -> MetadataEngine {
-        self.0.metadata_engine()
     }
 }
 

@@ -5,7 +5,6 @@
 //! the checkers of `tidelog-jepsen`. They share `run`, a run's steps; `world`, its hosts; `faults`,
 //! what goes wrong when; `history`, what replicas must not show. `machine` and `network` stand for
 //! a broker's machine, `entropy` makes everything random, and the time, follow from the seed.
-//! `metadata` is a run of the metadata group alone, on both Raft engines at once.
 //! `processes` gives each run a process of its own.
 
 mod broker;
@@ -13,7 +12,6 @@ mod entropy;
 mod faults;
 mod history;
 mod machine;
-mod metadata;
 mod network;
 mod processes;
 mod replication;
@@ -32,12 +30,6 @@ fn seeds_hold() {
 #[test]
 fn seeds_of_brokers_hold() {
     many_hold(Of::Brokers, 2);
-}
-
-/// As [`seeds_hold`].
-#[test]
-fn seeds_of_mixed_engines_hold() {
-    many_hold(Of::MixedEngines, 6);
 }
 
 fn many_hold(of: Of, usually: u64) {

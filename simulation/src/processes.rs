@@ -3,7 +3,7 @@
 
 use crate::entropy;
 use crate::world::{Options, PANICKED, Report};
-use crate::{broker, metadata, replication};
+use crate::{broker, replication};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Mutex;
@@ -20,17 +20,15 @@ const REPORT: &str = "simulation report: ";
 pub enum Of {
     Replication,
     Brokers,
-    MixedEngines,
 }
 
 impl Of {
-    const ALL: [Of; 3] = [Of::Replication, Of::Brokers, Of::MixedEngines];
+    const ALL: [Of; 2] = [Of::Replication, Of::Brokers];
 
     fn name(self) -> &'static str {
         match self {
             Of::Replication => "replication",
             Of::Brokers => "brokers",
-            Of::MixedEngines => "mixed-engines",
         }
     }
 
@@ -39,7 +37,6 @@ impl Of {
         match self {
             Of::Replication => "seeds_hold",
             Of::Brokers => "seeds_of_brokers_hold",
-            Of::MixedEngines => "seeds_of_mixed_engines_hold",
         }
     }
 }
@@ -190,7 +187,6 @@ pub fn run_here() {
         match of {
             Of::Replication => replication::run(&options),
             Of::Brokers => broker::run(&options),
-            Of::MixedEngines => metadata::run(&options),
         }
     });
     match thread.join() {

@@ -90,9 +90,6 @@ impl Node {
             later: Arc::default(),
         };
         let metadata = open_metadata(&shared, &context, &config, metadata)?;
-        if let Some(raft) = metadata.engine.openraft() {
-            raft.start(&metadata).await?;
-        }
         let handler: Arc<dyn Handler> = Arc::new(Incoming::new(&shared));
 
         let (stop, stopped) = watch::channel(false);

@@ -51,7 +51,7 @@ pub(super) struct Asked {
 }
 
 impl Follower {
-    pub fn new(id: BrokerId, next: u64) -> Follower {
+    pub(super) fn new(id: BrokerId, next: u64) -> Follower {
         Follower {
             id,
             matched: 0,

@@ -1,8 +1,8 @@
 //! What a replica without state concludes from the state of the others.
 
 use super::guard::Phase;
-use crate::engine::RaftView;
 use crate::ids::BrokerId;
+use crate::raft::Raft;
 use crate::raft::members::GroupMembership;
 use crate::types::*;
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,7 +29,7 @@ pub struct ReplicaState {
 
 impl ReplicaState {
     /// The state of the replica on broker `me`.
-    pub fn of(raft: &dyn RaftView, me: BrokerId, phase: Phase) -> ReplicaState {
+    pub fn of<A>(raft: &Raft<A>, me: BrokerId, phase: Phase) -> ReplicaState {
         let (committed, pending) = raft.committed_and_pending_members();
         let is_formed = !raft.members().configs.is_empty();
         ReplicaState {

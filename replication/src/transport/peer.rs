@@ -331,8 +331,7 @@ impl Peer {
         limit: Duration,
     ) -> Result<Body, RequestError> {
         let is_large = match &body {
-            Body::ReadLog(_) | Body::Snapshot(_) => true,
-            Body::Append(append) => append.encoded_len() > SMALL_CALL_BYTES_MAX,
+            Body::ReadLog(_) => true,
             Body::Call(call) => call.request.len() > SMALL_CALL_BYTES_MAX,
             _ => false,
         };
