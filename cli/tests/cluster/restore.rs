@@ -79,6 +79,9 @@ async fn only_a_full_restore_changes_broker_settings_and_it_lists_them() -> Resu
 
     fixture.run("cluster restore BACKUP --beside")?;
     ensure!(fixture.default_retention_ms().await? == "7776000000");
+    let prices = ConfigResource::Topic("prices".into());
+    let of_topic = fixture.settings(prices, ConfigSource::Topic).await?;
+    ensure!(of_topic["retention.ms"] == "43200000", "{of_topic:?}");
     let of_group = fixture.settings(group, source).await?;
     ensure!(of_group["share.delivery.count.limit"] == "4");
 

@@ -49,7 +49,10 @@ struct Summary {
 
 impl Restore {
     pub async fn run(&self, target: &Target, admin: &Admin) -> Result<()> {
-        let manifest = Manifest::read(&self.dir)?;
+        let mut manifest = Manifest::read(&self.dir)?;
+        if self.beside {
+            broker_settings::copy_defaults_to_topics(&mut manifest);
+        }
         self.check_target(&manifest, admin).await?;
         let groups = groups::plan(&manifest, admin, &self.skip_group, self.beside).await?;
         let broker_settings = self.broker_settings(&manifest, admin).await?;
