@@ -70,7 +70,11 @@ fn a_leader_that_hands_over_counts_on_no_answer_from_before() {
     assert!(members[0].confirm_leader(epoch));
     members[0].lose_hand_over(2);
     assert!(!members[0].confirm_leader(epoch));
-    until("the heir leads", || members[1].leads());
+    // The transferee need not keep leadership: it returns to the preferred replica at any moment.
+    let leads_later = |m: &Member| matches!(m.replica.role(), Role::Leader { epoch: later, ready: true } if later > epoch);
+    until("a leader of a later epoch", || {
+        members.iter().any(leads_later)
+    });
     assert!(!members[0].confirm_leader(epoch));
     for member in members {
         member.stop();
