@@ -447,6 +447,9 @@ pub struct RebuildStateReply {
     /// The receiver's replica is being rebuilt: it may lack votes and entries.
     #[prost(bool, tag = "7")]
     pub lost: bool,
+    /// The receiver's replica leads in `term`, and has committed an entry of that term.
+    #[prost(bool, tag = "8")]
+    pub established_leader: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LogEnd {

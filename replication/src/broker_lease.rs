@@ -45,6 +45,8 @@ struct Granted {
 struct Held {
     period: Option<Period>,
     is_renewing: bool,
+    /// The last renewal failed, as all do with an older build.
+    has_failed: bool,
 }
 
 /// A time in which no replica has left the lease.
@@ -98,25 +100,34 @@ impl BrokerLeases {
         });
     }
 
-    /// The latest time at which a replica on `follower` was bound to its leader here, given that it
-    /// responded to a message that was sent at `heard`.
-    pub fn extend(&self, follower: BrokerId, heard: Instant) -> Instant {
-        let period = self.held.lock().get(&follower).and_then(|held| held.period);
-        let covering = period.filter(|period| period.since < heard);
-        covering.map_or(heard, |period| period.until.max(heard))
-    }
-
-    /// Whether a renewal by `follower` is in flight.
-    pub fn is_renewing(&self, follower: BrokerId) -> bool {
+    /// Returns a function from a follower, and the time of a message that its replica has responded
+    /// to, to the latest time at which that replica was bound to its leader here. It holds a lock.
+    pub fn extender(&self) -> impl Fn(BrokerId, Instant) -> Instant {
         let held = self.held.lock();
-        held.get(&follower).is_some_and(|held| held.is_renewing)
+        move |follower, heard| {
+            let period = held.get(&follower).and_then(|held| held.period);
+            let covering = period.filter(|period| period.since < heard);
+            covering.map_or(heard, |period| period.until.max(heard))
+        }
     }
 
-    /// Returns the previous value.
-    fn set_renewing(&self, follower: BrokerId, is_renewing: bool) -> bool {
+    /// Whether a renewal by `follower` is in flight and likely to succeed.
+    pub fn expects_renewal(&self, follower: BrokerId) -> bool {
+        let held = self.held.lock().get(&follower).copied();
+        held.is_some_and(|held| held.is_renewing && !held.has_failed)
+    }
+
+    /// Returns false if a renewal is in flight already.
+    fn begin_renewal(&self, follower: BrokerId) -> bool {
         let mut held = self.held.lock();
-        let held = held.entry(follower).or_default();
-        std::mem::replace(&mut held.is_renewing, is_renewing)
+        !std::mem::replace(&mut held.entry(follower).or_default().is_renewing, true)
+    }
+
+    fn end_renewal(&self, follower: BrokerId, has_failed: bool) {
+        if let Some(held) = self.held.lock().get_mut(&follower) {
+            (held.is_renewing, held.has_failed) = (false, has_failed);
+        }
+        self.renewed.notify_waiters();
     }
 }
 
@@ -126,7 +137,7 @@ impl Transport {
         let Some(peer) = self.peer(follower).filter(|peer| peer.is_alive()) else {
             return;
         };
-        if self.leases.set_renewing(follower, true) {
+        if !self.leases.begin_renewal(follower) {
             return;
         }
         let transport = self.clone();
@@ -135,11 +146,10 @@ impl Transport {
             let request = Body::RenewLease(wire::RenewLease {});
             let reply = peer.request(0, request, RENEWAL_LIMIT).await;
             let leases = &transport.leases;
-            if let Ok(Body::RenewLeaseReply(reply)) = reply {
+            if let Ok(Body::RenewLeaseReply(reply)) = &reply {
                 leases.record(follower, reply.generation, sent, Instant::now());
             }
-            leases.set_renewing(follower, false);
-            leases.renewed.notify_waiters();
+            leases.end_renewal(follower, reply.is_err());
         });
     }
 }
@@ -163,15 +173,26 @@ mod tests {
         assert_eq!(follower.revoke(LEADER), None);
         renew(&follower, 100);
         renew(&follower, 200);
-        assert_eq!(leader.extend(FOLLOWER, at(101)), at(101));
-        assert_eq!(leader.extend(FOLLOWER, at(150)), at(200));
+        assert_eq!(leader.extender()(FOLLOWER, at(101)), at(101));
+        assert_eq!(leader.extender()(FOLLOWER, at(150)), at(200));
         assert_eq!(follower.revoke(LEADER), Some(at(201)));
         renew(&follower, 300);
         renew(&follower, 400);
-        assert_eq!(leader.extend(FOLLOWER, at(150)), at(150));
-        assert_eq!(leader.extend(FOLLOWER, at(350)), at(400));
+        assert_eq!(leader.extender()(FOLLOWER, at(150)), at(150));
+        assert_eq!(leader.extender()(FOLLOWER, at(350)), at(400));
         let restarted = BrokerLeases::new(900);
         renew(&restarted, 500);
-        assert_eq!(leader.extend(FOLLOWER, at(350)), at(350));
+        assert_eq!(leader.extender()(FOLLOWER, at(350)), at(350));
+    }
+
+    #[test]
+    fn fetches_do_not_wait_for_a_peer_that_ignores_renewals() {
+        let leases = BrokerLeases::new(0);
+        for (has_failed, expects_next) in [(true, false), (false, true)] {
+            leases.begin_renewal(FOLLOWER);
+            leases.end_renewal(FOLLOWER, has_failed);
+            assert!(leases.begin_renewal(FOLLOWER) && !leases.begin_renewal(FOLLOWER));
+            assert_eq!(leases.expects_renewal(FOLLOWER), expects_next);
+        }
     }
 }

@@ -173,7 +173,11 @@ fn rebuild_state(group: &Arc<Group>, from: BrokerId, request: wire::RebuildState
     }
     group.have(move |raft, hands| {
         raft.forget_follower(hands.now, from, hands);
-        let state = ReplicaState::of(raft, hands.group.context.broker, phase);
+        let (me, applied_term) = (
+            hands.group.context.broker,
+            hands.group.machine.applied_term(),
+        );
+        let state = ReplicaState::of(raft, me, phase, applied_term);
         to.send(Body::RebuildStateReply(state.to_wire()));
     });
 }

@@ -28,8 +28,8 @@ pub struct EndCheck(Mutex<Checked>);
 
 #[derive(Default)]
 struct Checked {
-    /// When the request was sent, and the last index of the leader's log.
-    result: Option<(Instant, u64)>,
+    /// When the request was sent, the leader epoch then, and the last index of the leader's log.
+    result: Option<(Instant, i32, u64)>,
     in_flight: bool,
 }
 
@@ -49,10 +49,9 @@ impl Partition {
     /// The time since a majority was last bound to this leader.
     fn lease_age(&self, epoch: i32) -> Duration {
         let transport = &self.transport;
-        let extend = |follower, heard| transport.leases.extend(follower, heard);
         let followed = self
             .group
-            .look(|raft| raft.followed_with(Instant::now(), extend));
+            .look(|raft| raft.followed_with(Instant::now(), transport.leases.extender()));
         let leads = self.group.leader() == (Some(transport.identity.broker), epoch);
         let followed = followed.filter(|_| leads);
         followed.map_or(Duration::MAX, |at| transport.interruptions.age(at))
@@ -66,10 +65,17 @@ impl Partition {
             return true;
         };
         let mut checked = self.end_check.0.lock();
-        if let Some((_, index)) = checked.result.filter(|(sent, _)| *sent >= resumed) {
-            return self.group.machine.applied_index() >= index;
+        let (leader, epoch) = self.group.leader();
+        if let Some((sent, asked_in, index)) = checked.result
+            && sent >= resumed
+        {
+            let has_applied = self.group.machine.applied_index() >= index;
+            // A later leader may have truncated the log below that index, and is asked again.
+            if has_applied || asked_in == epoch {
+                return has_applied;
+            }
         }
-        let leader = self.group.leader().0.and_then(|id| self.transport.peer(id));
+        let leader = leader.and_then(|id| self.transport.peer(id));
         if let Some(leader) = leader
             && !std::mem::replace(&mut checked.in_flight, true)
         {
@@ -80,7 +86,7 @@ impl Partition {
                 let reply = leader.request(group, request, CHECK_LIMIT).await;
                 let mut checked = check.0.lock();
                 if let Ok(Body::BarrierReply(reply)) = reply {
-                    checked.result = Some((sent, reply.index));
+                    checked.result = Some((sent, epoch, reply.index));
                 }
                 checked.in_flight = false;
             });
@@ -107,7 +113,9 @@ impl Node {
         let renewed = async {
             loop {
                 let next = transport.leases.renewed.notified();
-                let waits = followers.iter().any(|f| transport.leases.is_renewing(*f));
+                let waits = followers
+                    .iter()
+                    .any(|f| transport.leases.expects_renewal(*f));
                 if !waits || led.iter().all(holds) {
                     return;
                 }

@@ -161,4 +161,10 @@ FAULTS = [
         "earlier.min(index)",
         "earlier",
     ),
+    Fault(
+        "replacement-of-a-voter-keeps-a-low-floor",
+        "rebuild/survey.rs",
+        "longest.max(floor)",
+        "longest.min(floor)",
+    ),
 ]

@@ -158,7 +158,7 @@ struct Pass<'a> {
     /// Nothing is waited for: there is an error, a better replica, or a reader that is behind the
     /// segment being written.
     answer_now: bool,
-    /// Partitions that are led here without a lease, and have no records for the reader.
+    /// Partitions that are led here and have no records for the reader.
     unconfirmed: Vec<Unconfirmed>,
 }
 
@@ -267,7 +267,7 @@ impl Pass<'_> {
             return self.turn_away(topic, wanted.partition, PartitionError::NotHere);
         }
         // OFFSET_OUT_OF_RANGE is a statement about the end too: the reader resets its position.
-        if found.leads && read.records.is_empty() && !found.partition.holds_lease(found.epoch) {
+        if found.leads && read.records.is_empty() {
             self.unconfirmed.push(Unconfirmed {
                 position,
                 partition: found.partition,
@@ -280,10 +280,11 @@ impl Pass<'_> {
     /// Replaces the empty results of leaders that cannot confirm their leadership with an error.
     /// Their successors may have acknowledged records that this broker has never seen.
     async fn confirm_ends(&mut self, wanted: &[Wanted<'_>], reads: &mut [Read]) {
-        if self.unconfirmed.is_empty() {
+        let mut unconfirmed = std::mem::take(&mut self.unconfirmed);
+        unconfirmed.retain(|one| !one.partition.holds_lease(one.epoch));
+        if unconfirmed.is_empty() {
             return;
         }
-        let unconfirmed = std::mem::take(&mut self.unconfirmed);
         let led: Vec<_> = unconfirmed
             .iter()
             .map(|u| (&*u.partition, u.epoch))

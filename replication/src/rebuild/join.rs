@@ -25,15 +25,17 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// replicas, or that of a leader which has confirmed its leadership since the replica was created.
 /// Either includes the entry that removed the predecessor.
 pub fn floor_of(me: BrokerId, states: &[ReplicaState]) -> (LogId, Phase) {
-    let floor = |state: &ReplicaState| match state.newest() {
-        Some(membership) => membership.log_id,
-        None => state.last.flatten(),
-    };
-    let latest = states.iter().max_by_key(|state| floor(state));
-    let floor = latest.and_then(floor).unwrap_or(log_id(0, 0));
-    match latest.and_then(ReplicaState::newest) {
+    let memberships = states.iter().filter_map(ReplicaState::newest);
+    let latest = memberships.max_by_key(|membership| membership.log_id);
+    // Older builds report no membership, and the replica may be promoted before it has their last
+    // entries. Only their term is a floor that it certainly reaches.
+    let older = states.iter().filter(|state| state.newest().is_none());
+    let terms = older.filter_map(|state| Some(log_id(state.last.flatten()?.term, 0)));
+    let floor = terms.max().max(latest.and_then(|latest| latest.log_id));
+    let floor = floor.unwrap_or(log_id(0, 0));
+    match latest {
         // The predecessor was deleted while it was still a voter.
-        Some(newest) if newest.members.is_voter(me) => (floor, Phase::Lost),
+        Some(latest) if latest.members.is_voter(me) => (floor, Phase::Lost),
         _ => (floor, Phase::Joining(floor)),
     }
 }

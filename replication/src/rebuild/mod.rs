@@ -133,6 +133,9 @@ impl<'a> Rebuilding<'a> {
         let (shared, group) = (self.shared, self.group);
         let mut barrier = barrier::Barrier::default();
         let mut asked = Instant::now();
+        if let (_, Some(floor)) = group.log.floor() {
+            group.log.set_floor(bounds.raise(floor));
+        }
         group.guard.enter(guard::Phase::CatchingUp(bounds));
         while !group.is_stopping() {
             let (term, applied_end) = (group.term(), group.machine.applied_end());

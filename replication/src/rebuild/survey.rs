@@ -21,6 +21,8 @@ pub struct ReplicaState {
     pub is_learner: bool,
     /// It is being rebuilt itself.
     pub is_lost: bool,
+    /// It leads in `term`, and has committed an entry of that term.
+    pub is_established_leader: bool,
     /// The latest membership that it knows to be committed; `None` from builds that do not report it.
     pub committed: Option<GroupMembership>,
     /// The membership after that one in its log.
@@ -28,8 +30,8 @@ pub struct ReplicaState {
 }
 
 impl ReplicaState {
-    /// The state of the replica on broker `me`.
-    pub fn of<A>(raft: &Raft<A>, me: BrokerId, phase: Phase) -> ReplicaState {
+    /// The state of the replica on broker `me`, whose last applied entry is of `applied_term`.
+    pub fn of<A>(raft: &Raft<A>, me: BrokerId, phase: Phase, applied_term: u64) -> ReplicaState {
         let (committed, pending) = raft.committed_and_pending_members();
         let is_formed = !raft.members().configs.is_empty();
         ReplicaState {
@@ -41,6 +43,7 @@ impl ReplicaState {
                 false => phase.is_joining(),
             },
             is_lost: phase.is_lost(),
+            is_established_leader: raft.leads() && applied_term == raft.term(),
             committed: Some(committed.clone()),
             pending: pending.cloned(),
         }
@@ -62,6 +65,7 @@ impl ReplicaState {
             committed: self.committed.as_ref().map(stored_membership_to_proto),
             pending: self.pending.as_ref().map(stored_membership_to_proto),
             lost: self.is_lost,
+            established_leader: self.is_established_leader,
         }
     }
 
@@ -74,6 +78,7 @@ impl ReplicaState {
             is_empty: reply.empty,
             is_learner: reply.joining,
             is_lost: reply.lost,
+            is_established_leader: reply.established_leader,
             committed: reply.committed.as_ref().map(membership),
             pending: reply.pending.as_ref().map(membership),
         }
@@ -94,6 +99,14 @@ impl Bounds {
     /// Whether a candidate for `term` whose log ends with `last` may have the replica's vote.
     pub fn allow(self, term: u64, last: Option<LogId>) -> bool {
         term > self.term && self.longest.is_some_and(|longest| last >= longest)
+    }
+
+    /// The floor of a new replica that replaces a voter. No marker file restarts its rebuild after a
+    /// crash, so the floor must cover all that its predecessor helped to commit.
+    pub fn raise(self, floor: LogId) -> LogId {
+        self.longest
+            .flatten()
+            .map_or(floor, |longest| longest.max(floor))
     }
 
     /// Every completed survey gives valid bounds. An earlier one may have counted a term or an entry
@@ -131,7 +144,7 @@ pub enum Known {
 /// Collects the state of every other member.
 ///
 /// Members are also learned from the responses, because the list that a lost replica starts with may
-/// be outdated. Learners are asked too: one of them may have been promoted by an entry that no other
+/// be outdated. Without a leader, learners must respond too: one of them may have been promoted by an entry that no other
 /// replica has, and be the candidate that this replica voted for.
 ///
 /// Each member responds twice. Its first response ensures that it no longer counts this replica's old
@@ -180,10 +193,22 @@ impl Survey {
             .collect()
     }
 
+    /// Whether the leader of the latest term has responded, and has committed an entry of its own. A
+    /// learner cannot be elected by a promotion that this leader lacks: a majority has that entry, and
+    /// refuses the learner's older log.
+    fn has_established_leader(&self) -> bool {
+        let states = || self.responses.values();
+        let latest = states().map(|state| state.term).max();
+        states().any(|state| state.is_established_leader && Some(state.term) == latest)
+    }
+
     /// The replicas that must respond. `known` are those that the metadata or the settings name.
     pub fn required(&self, known: &[BrokerId]) -> BTreeSet<BrokerId> {
         let memberships = self.memberships();
+        let needs_learners = !self.has_established_leader();
         let nodes = memberships.iter().flat_map(|m| &m.members.nodes);
+        let is_voter = |id: &BrokerId| memberships.iter().any(|m| m.members.is_voter(*id));
+        let nodes = nodes.filter(|id| needs_learners || is_voter(id));
         let mut required: BTreeSet<BrokerId> = nodes.copied().collect();
         let from_older_build = self.responses.values().any(|s| s.committed.is_none());
         if required.is_empty() {
@@ -288,6 +313,26 @@ mod tests {
         assert_eq!(survey(&up), None);
         up.push(member(5, 11));
         assert_eq!(survey(&up), bounded(2, 12));
+    }
+
+    #[test]
+    fn a_dead_learner_delays_a_rebuild_only_while_there_is_no_leader() {
+        let mut voter = state(2, 10, 9, &[1, 2, 3]);
+        let membership = voter.committed.as_mut().expect("reported");
+        std::sync::Arc::make_mut(&mut membership.members)
+            .nodes
+            .insert(BrokerId(4));
+        let leader = |term| ReplicaState {
+            term,
+            is_established_leader: true,
+            ..voter.clone()
+        };
+        assert_eq!(survey(&[(2, voter.clone()), (3, voter.clone())]), None);
+        assert_eq!(survey(&[(2, leader(1)), (3, voter.clone())]), None);
+        assert_eq!(
+            survey(&[(2, leader(2)), (3, voter.clone())]),
+            bounded(2, 10)
+        );
     }
 
     #[test]

@@ -114,7 +114,13 @@ impl World {
             node.raft.forget_follower(now, id, &mut node.hands);
         });
         let replica = self.replica(other);
-        ReplicaState::of(&replica.node.raft, other, replica.recovery.phase)
+        let applied_term = replica.node.hands.applied.map_or(0, |last| last.term);
+        ReplicaState::of(
+            &replica.node.raft,
+            other,
+            replica.recovery.phase,
+            applied_term,
+        )
     }
 
     /// A leader in scope that a majority confirms, and the last index of its log.
@@ -173,7 +179,10 @@ impl World {
             (Some(Conclusion::Bounded(bounds)), Phase::CatchingUp(earlier)) => {
                 Phase::CatchingUp(earlier.lowest(bounds))
             }
-            (Some(Conclusion::Bounded(bounds)), _) => Phase::CatchingUp(bounds),
+            (Some(Conclusion::Bounded(bounds)), _) => {
+                recovery.floor = recovery.floor.map(|floor| bounds.raise(floor));
+                Phase::CatchingUp(bounds)
+            }
             (_, phase) => phase,
         };
     }

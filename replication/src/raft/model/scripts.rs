@@ -73,6 +73,18 @@ impl Script {
         }
     }
 
+    /// An empty follower receives the first entry, and no more.
+    fn replicate_first_entry(&mut self, leader: i32, follower: i32) {
+        let before = self.world.clone();
+        for hops in 1..20 {
+            if self.raft(follower).end() == 0 {
+                self.world = before.clone();
+                self.run(leader, Replicate, with(&[follower]).hops(hops));
+            }
+        }
+        assert_eq!(self.raft(follower).end(), 1);
+    }
+
     fn raft(&self, id: i32) -> &Raft<To> {
         &self.world.node(BrokerId(id)).raft
     }
@@ -270,14 +282,7 @@ fn with_broker_3_added_again(mut s: Script, leader: i32) -> Script {
 fn a_replica_that_is_added_again_does_not_vote_by_an_old_membership() {
     let mut s = with_broker_3_added_again(Script::new(partition(5, &[1, 2, 3])), 1);
     s.run(3, Recover, with(&[1, 4, 5]).hops(0));
-    // Broker 3 receives the first entry, and no more.
-    let before = s.world.clone();
-    for hops in 1..20 {
-        if s.raft(3).end() == 0 {
-            s.world = before.clone();
-            s.run(1, Replicate, with(&[3]).hops(hops));
-        }
-    }
+    s.replicate_first_entry(1, 3);
     assert_eq!(s.voters(3), [Set::of(&[1, 2, 3])]);
     s.act(3, Crash);
     s.run(2, Campaign, with(&[3]));
@@ -356,4 +361,22 @@ fn a_rebuild_ends_although_the_entries_that_its_first_leader_named_are_truncated
     assert!(s.phase(3).is_lost());
     s.run(3, Recover, with(&[1, 2]));
     assert_eq!(s.phase(3), Phase::Whole);
+}
+
+#[test]
+fn a_replica_that_replaces_a_voter_does_not_vote_after_an_interrupted_rebuild() {
+    let mut s = Script::new(partition(3, &[1, 2, 3]));
+    for _ in 0..5 {
+        s.run(1, Propose, with(&[3]));
+    }
+    let now = s.world.now;
+    s.world.replica_mut(BrokerId(3)).recreate(now);
+    while s.phase(3).needs_survey() {
+        s.run(3, Recover, with(&[1, 2]).hops(0));
+    }
+    s.replicate_first_entry(1, 3);
+    s.act(3, Crash);
+    s.run(2, Campaign, with(&[3]));
+    assert!(!s.raft(2).leads());
+    s.goes_on_without(&[]);
 }

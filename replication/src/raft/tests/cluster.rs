@@ -176,8 +176,7 @@ impl Cluster {
     fn check_leases(&self) {
         for (id, node) in &self.nodes {
             let leases = node.hands.leases.as_ref().expect("leases");
-            let extend = |follower, heard| leases.extend(follower, heard);
-            let followed = node.raft.followed_with(self.now, extend);
+            let followed = node.raft.followed_with(self.now, leases.extender());
             let counts = followed.is_some_and(|at| self.now - at < COUNTED_ON);
             let later = self
                 .nodes
