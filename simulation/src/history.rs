@@ -1,6 +1,6 @@
 //! What clients were told and what brokers showed while they ran; says at once what must never be.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 use tidelog_replication::{BrokerId, GroupId};
@@ -236,6 +236,10 @@ impl History {
                 self.violated(format!("the metadata of {first} and {broker} differ"));
             }
         }
+        let mut seen = BTreeSet::new();
+        for repeated in commands.iter().filter(|command| !seen.insert(**command)) {
+            self.violated(format!("metadata command {repeated} was applied twice"));
+        }
         for lost in self.metadata.clone() {
             if !commands.contains(&lost) {
                 self.violated(format!(
@@ -343,7 +347,7 @@ mod tests {
         history.settle(GROUP, 1, Outcome::Acknowledged { offset: 1 });
         history.settle(GROUP, 9, Outcome::Acknowledged { offset: 0 });
         history.metadata_acknowledged(8);
-        history.check_metadata(&BTreeMap::from([(one, vec![7]), (BrokerId(2), vec![])]));
+        history.check_metadata(&BTreeMap::from([(one, vec![7, 7]), (BrokerId(2), vec![])]));
         let found = history.violations.join("\n");
         for said in [
             "2 and 1 both lead in epoch 1",
@@ -352,6 +356,7 @@ mod tests {
             "acknowledged at 0 and again at 1",
             "9 was acknowledged at 0, where",
             "the metadata of 1 and 2 differ",
+            "metadata command 7 was applied twice",
             "metadata command 8 was acknowledged and is gone",
         ] {
             assert!(found.contains(said), "{said:?} not in {found}");
