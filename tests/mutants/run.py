@@ -16,13 +16,23 @@ WORK = ROOT / "target" / "mutants"
 SOURCES = WORK / "source" / "replication" / "src"
 TEST = ["cargo", "test", "--locked", "-p", "tidelog-replication", "--lib"]
 # The quick tests come first, so that most faults are caught within a second.
-SUITES = [["rebuild::", "raft::model::scripts", "raft::tests::leases", "raft::tests::standing"], ["raft::"]]
+SUITES = [
+    [
+        "rebuild::",
+        "raft::model::scripts",
+        "raft::tests::leases",
+        "raft::tests::standing",
+    ],
+    ["raft::"],
+]
 LIMIT_SECONDS = 900
 
 
 def copy_sources() -> None:
     listed = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
-    names = subprocess.run(listed, cwd=ROOT, check=True, capture_output=True, text=True).stdout.split("\0")
+    names = subprocess.run(
+        listed, cwd=ROOT, check=True, capture_output=True, text=True
+    ).stdout.split("\0")
     shutil.rmtree(WORK / "source", ignore_errors=True)
     for name in names:
         if (ROOT / name).is_file():
@@ -32,7 +42,10 @@ def copy_sources() -> None:
 
 
 def cargo(*arguments: str) -> subprocess.CompletedProcess[str]:
-    environment = os.environ | {"CARGO_TARGET_DIR": str(WORK / "build"), "CARGO_INCREMENTAL": "1"}
+    environment = os.environ | {
+        "CARGO_TARGET_DIR": str(WORK / "build"),
+        "CARGO_INCREMENTAL": "1",
+    }
     return subprocess.run(
         [*TEST, *arguments],
         cwd=WORK / "source",
@@ -51,7 +64,9 @@ def failing_tests() -> list[str]:
     if built.returncode != 0:
         sys.exit(f"the mutated source does not compile:\n{built.stdout}")
     for suite in SUITES:
-        failed = re.findall(r"^test (\S+) \.\.\. FAILED$", cargo("--", *suite).stdout, re.MULTILINE)
+        failed = re.findall(
+            r"^test (\S+) \.\.\. FAILED$", cargo("--", *suite).stdout, re.MULTILINE
+        )
         if failed:
             return failed
     return []
@@ -70,14 +85,24 @@ def catching_tests(fault: Fault) -> list[str]:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("names", nargs="*", metavar="FAULT", help="default: all")
-    parser.add_argument("--check", action="store_true", help="only check that every fault applies to the source")
+    parser.add_argument(
+        "--check",
+        action="store_true",
+        help="only check that every fault applies to the source",
+    )
     options = parser.parse_args()
     if unknown := set(options.names) - {fault.name for fault in FAULTS}:
         parser.error(f"unknown faults: {', '.join(sorted(unknown))}")
-    faults = [fault for fault in FAULTS if not options.names or fault.name in options.names]
+    faults = [
+        fault for fault in FAULTS if not options.names or fault.name in options.names
+    ]
     for fault in faults:
-        if (ROOT / "replication" / "src" / fault.path).read_text().count(fault.original) != 1:
-            sys.exit(f"{fault.name}: {fault.path} must contain exactly once: {fault.original}")
+        if (ROOT / "replication" / "src" / fault.path).read_text().count(
+            fault.original
+        ) != 1:
+            sys.exit(
+                f"{fault.name}: {fault.path} must contain exactly once: {fault.original}"
+            )
     if options.check:
         return 0
     copy_sources()
@@ -87,7 +112,12 @@ def main() -> int:
     for fault in faults:
         tests = catching_tests(fault)
         missed += not tests
-        print(f"pass {fault.name}: {', '.join(tests)}" if tests else f"FAIL {fault.name}: no test fails", flush=True)
+        print(
+            f"pass {fault.name}: {', '.join(tests)}"
+            if tests
+            else f"FAIL {fault.name}: no test fails",
+            flush=True,
+        )
     print(f"{len(faults) - missed} passed, {missed} failed")
     return int(missed > 0)
 
