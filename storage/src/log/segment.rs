@@ -65,6 +65,8 @@ pub struct Segment {
     max_timestamp: AtomicI64,
     /// Bytes or index entries were written since the last sync.
     dirty: AtomicBool,
+    /// Its files are removed, or about to be. A checkpoint that began before may still hold it.
+    removed: AtomicBool,
     /// Held while a sync is under way.
     syncing: Mutex<()>,
     synced: Mutex<Synced>,
@@ -92,6 +94,7 @@ impl Segment {
             txn_index: RwLock::new(TxnIndex::empty(dir, base_offset)),
             max_timestamp: AtomicI64::new(-1),
             dirty: AtomicBool::new(false),
+            removed: AtomicBool::new(false),
             syncing: Mutex::new(()),
             synced: Mutex::default(),
             behind: Behind::default(),
@@ -148,6 +151,7 @@ impl Segment {
             // Read back once the segment's last offset is known.
             txn_index: RwLock::new(TxnIndex::empty(dir, base_offset)),
             dirty: AtomicBool::new(false),
+            removed: AtomicBool::new(false),
             syncing: Mutex::new(()),
             synced: Mutex::default(),
             behind: Behind::default(),
@@ -480,12 +484,15 @@ impl Segment {
     /// reads meanwhile waits for that.
     pub fn sync(&self, caching: Caching) -> Result<(), StorageError> {
         let _syncing = self.syncing.lock();
-        if !self.dirty.swap(false, Ordering::AcqRel) {
+        let is_removed = || self.removed.load(Ordering::SeqCst);
+        if !self.dirty.swap(false, Ordering::AcqRel) || is_removed() {
             return Ok(());
         }
         self.sync_batches(caching)
             .and_then(|()| SegmentIndex::sync_if_due(&self.index))
             .and_then(|()| TxnIndex::sync(&self.txn_index))
+            // Retention may remove the files meanwhile, after it has recorded the log start durably.
+            .or_else(|error| if is_removed() { Ok(()) } else { Err(error) })
             .inspect_err(|_| self.mark_written())
     }
 
@@ -523,6 +530,7 @@ impl Segment {
             // Gone already: nobody can want to read it.
             let _ = self.pin();
         }
+        self.removed.store(true, Ordering::SeqCst);
         remove_files(
             &self.path,
             &["log", "index", "timeindex", "txnindex", "snapshot", "tmp"],

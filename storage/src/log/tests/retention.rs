@@ -323,3 +323,29 @@ fn a_large_segment_that_is_removed_is_not_held_open() {
         std::thread::yield_now();
     }
 }
+
+#[test]
+fn a_checkpoint_succeeds_although_retention_removes_its_segments_meanwhile() {
+    let dir = scratch();
+    let config = LogConfig {
+        segment_bytes: 1 << 24,
+        ..small()
+    };
+    let log = open_with(dir.path(), config, None).expect("the log opens");
+    let fill = || {
+        for _ in 0..200 {
+            append(&log, &Sample::of(2, 600, 1_000), 1);
+        }
+    };
+    fill();
+    flush(&log);
+    fill();
+    let ticket = log.begin_flush().expect("a ticket");
+    let end = log.log_end_offset();
+    log.set_log_start_offset(end).expect("moved to the end");
+    let checkpoint = ticket.finish().expect("removed segments need no sync");
+    assert_eq!(files(dir.path(), "index"), 0);
+    drop(log);
+    let log = open(dir.path(), Some(&checkpoint));
+    assert_eq!((log.log_start_offset(), log.log_end_offset()), (end, end));
+}
