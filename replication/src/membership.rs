@@ -215,10 +215,12 @@ impl Node {
             return false;
         };
         let me = self.broker();
-        if !group.is_ready_leader() || shared.handed.lock().contains_key(&group.id) {
+        let (_, epoch) = group.leader();
+        // A transfer of an earlier epoch is over, although `balance` may not have removed it yet.
+        let transfer = shared.handed.lock().get(&group.id).copied();
+        if !group.is_ready_leader() || transfer.is_some_and(|(of, _)| of == epoch) {
             return false;
         }
-        let (_, epoch) = group.leader();
         // Rounds of catching up (dissertation, 4.2.1): who had the end of the log that there was at
         // the last look needs no longer for the rest.
         let round = group.begin_round();

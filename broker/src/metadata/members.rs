@@ -197,7 +197,8 @@ pub fn name_replicas(node: &Node, image: &MetadataImage) {
 }
 
 /// Nobody goes who was not unregistered: a broker whose metadata are not there yet, or are lost,
-/// knows from its `seed.brokers` whom to ask for them.
+/// knows from its `seed.brokers` whom to ask for them. Brokers that are being decommissioned come
+/// last, or leadership would return to a voter that has just transferred it in order to leave.
 fn replicas_of(
     image: &MetadataImage,
     present: &[BrokerId],
@@ -206,13 +207,17 @@ fn replicas_of(
     let mut all: BTreeSet<BrokerId> = voters.chain(present.iter().copied()).collect();
     all.extend(image.brokers.keys());
     all.retain(|b| !image.retired.contains(b));
-    all.into_iter().collect()
+    let leaving = image.leaving();
+    let mut replicas: Vec<BrokerId> = all.into_iter().collect();
+    replicas.sort_by_key(|b| leaving.contains(b));
+    replicas
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::metadata::command::RegisterBroker;
+    use crate::metadata::image::DECOMMISSION;
 
     fn ids(ids: &[i32]) -> Vec<BrokerId> {
         ids.iter().copied().map(BrokerId).collect()
@@ -248,6 +253,17 @@ mod tests {
         assert_eq!(replicas_of(&joined, &seeds, none()), ids(&[1, 3, 4]));
         let voter = std::iter::once(BrokerId(5));
         assert_eq!(replicas_of(&joined, &seeds, voter), ids(&[1, 3, 4, 5]));
+    }
+
+    #[test]
+    fn a_broker_that_is_decommissioned_is_not_the_preferred_metadata_leader() {
+        let mut image = image(&[1, 2, 3], &[]);
+        let switch = [(DECOMMISSION.to_owned(), "true".to_owned())];
+        image
+            .broker_configs
+            .insert(Some(BrokerId(1)), switch.into());
+        let replicas = replicas_of(&image, &[], std::iter::empty());
+        assert_eq!(replicas, ids(&[2, 3, 1]));
     }
 
     #[test]
