@@ -1,0 +1,1 @@
+//! Every listener limits the number and the lifetime of its connections.

@@ -1,0 +1,1 @@
+//! Text from clients stays text in logs and in the audit trail.

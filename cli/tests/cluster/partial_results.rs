@@ -1,0 +1,1 @@
+//! The console and the command line say when a result is incomplete.

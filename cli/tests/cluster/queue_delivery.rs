@@ -1,0 +1,1 @@
+//! A slow, dead or crashing worker delays or fails no other job.

@@ -1,0 +1,1 @@
+//! Brokers validate records before they store them.

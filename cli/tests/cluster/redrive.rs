@@ -1,0 +1,1 @@
+//! A redrive returns exactly the failed jobs, and harms no other record.

@@ -1,0 +1,1 @@
+//! The work, memory and response size of a request are bounded.

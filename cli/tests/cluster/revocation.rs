@@ -1,0 +1,1 @@
+//! Removed users and expired certificates lose their connections.

@@ -1,0 +1,1 @@
+//! `tidelog token`: delegation tokens from the command line.
