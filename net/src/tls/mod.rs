@@ -23,6 +23,7 @@ mod store;
 #[cfg(test)]
 mod tests;
 
+pub use certificate::Certificate;
 pub use client::Connector;
 pub use hosts::Hosts;
 pub use identity::Identity;

@@ -1,0 +1,1 @@
+//! Verifies TLS certificates against a truststore.
