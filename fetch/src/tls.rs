@@ -2,13 +2,14 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use tidelog_trust::TrustStore;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
+use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
-use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 /// Who signs the certificates of servers that are trusted. Read anew for each connection: they
 /// change, and connections are rare.
@@ -29,16 +30,18 @@ impl Authorities {
         let builder = ClientConfig::builder_with_provider(provider);
         let builder = builder.with_safe_default_protocol_versions();
         let builder = builder.map_err(|error| error.to_string())?;
-        let config = builder.with_root_certificates(roots).with_no_client_auth();
+        let config = builder
+            .dangerous()
+            .with_custom_certificate_verifier(roots.server_verifier())
+            .with_no_client_auth();
         Ok(TlsConnector::from(Arc::new(config)))
     }
 
-    fn read(&self) -> Result<RootCertStore, String> {
-        let mut roots = RootCertStore::empty();
+    fn read(&self) -> Result<TrustStore, String> {
         match self {
             Authorities::System => {
                 let found = rustls_native_certs::load_native_certs();
-                roots.add_parsable_certificates(found.certs);
+                let roots = TrustStore::of_parsable(found.certs);
                 if roots.is_empty() {
                     let errors = found.errors.iter().map(|error| format!(": {error}"));
                     let errors: String = errors.collect();
@@ -47,11 +50,13 @@ impl Authorities {
                          or name a PEM file){errors}"
                     ));
                 }
+                Ok(roots)
             }
             Authorities::File(path) => {
                 let shown = path.display();
                 let pem = std::fs::read(path).map_err(|error| format!("{shown}: {error}"))?;
                 let pem = tidelog_text::normalize_pem(&pem);
+                let mut roots = TrustStore::default();
                 for certificate in CertificateDer::pem_slice_iter(&pem) {
                     let certificate = certificate.map_err(|error| format!("{shown}: {error}"))?;
                     let added = roots.add(certificate);
@@ -60,9 +65,9 @@ impl Authorities {
                 if roots.is_empty() {
                     return Err(format!("{shown} has no certificate in PEM"));
                 }
+                Ok(roots)
             }
         }
-        Ok(roots)
     }
 }
 

@@ -1,6 +1,7 @@
 //! What passwords protect in PKCS #8 and PKCS #12: encrypted by PBES2 (RFC 8018), or by the older
 //! ways of RFC 7292, in which `keytool` and OpenSSL wrote their files for decades.
 
+use super::ber;
 use super::der::{OBJECT_ID, OCTET_STRING, Reader, SEQUENCE};
 use aes::{Aes128, Aes192, Aes256};
 use cbc::cipher::block_padding::Pkcs7;
@@ -44,8 +45,8 @@ pub enum Purpose {
 pub fn decrypt(algorithm: &[u8], data: &[u8], password: &str) -> Result<Vec<u8>, String> {
     let plain = decrypt_bytes(algorithm, data, password)?;
     // Of 256 wrong passwords one gives bytes that end as they should.
-    match Reader::new(&plain).take() {
-        Some(element) if element.whole.len() == plain.len() => Ok(plain),
+    match ber::normalize(&plain) {
+        Some((der, [])) => Ok(der),
         _ => Err(WRONG_PASSWORD.to_owned()),
     }
 }

@@ -7,10 +7,10 @@ use crate::Stream;
 use std::sync::Arc;
 use tokio::io::BufReader;
 use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::client::Resumption;
 use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::sign::SingleCertAndKey;
-use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 /// Opens encrypted connections to servers that ask for a certificate.
 #[derive(Clone)]
@@ -23,13 +23,13 @@ impl Connector {
     /// When no version goes with any of the cipher suites.
     pub fn new(offer: &Offer) -> Result<Connector, String> {
         let trusted = offer.client_auth.as_ref();
-        let authorities =
-            trusted.map_or_else(RootCertStore::empty, |auth| auth.authorities.clone());
+        let trusted = trusted.map(|auth| auth.authorities.clone());
         let key = SingleCertAndKey::from(offer.identity.key.clone());
         let mut config = ClientConfig::builder_with_provider(provider(&offer.cipher_suites))
             .with_protocol_versions(&versions(&offer.versions))
             .map_err(|error| error.to_string())?
-            .with_root_certificates(authorities)
+            .dangerous()
+            .with_custom_certificate_verifier(trusted.unwrap_or_default().server_verifier())
             .with_client_cert_resolver(Arc::new(key));
         // Who goes on with an older session shows no certificate.
         config.resumption = Resumption::disabled();

@@ -1,12 +1,10 @@
-//! ASN.1's distinguished encoding rules (X.690), as far as certificates and keys use them.
+//! ASN.1's distinguished encoding rules (X.690), as far as names, keys and keystores use them.
 
 pub const INTEGER: u8 = 0x02;
 pub const BIT_STRING: u8 = 0x03;
 pub const OCTET_STRING: u8 = 0x04;
 pub const OBJECT_ID: u8 = 0x06;
 pub const UTF8_STRING: u8 = 0x0c;
-pub const UTC_TIME: u8 = 0x17;
-pub const GENERALIZED_TIME: u8 = 0x18;
 pub const SEQUENCE: u8 = 0x30;
 pub const SET: u8 = 0x31;
 

@@ -1,11 +1,16 @@
 //! What a server shows: a certificate, those that vouch for it, and the key it belongs to.
 
-use super::Store;
 use super::certificate::Certificate;
 use super::der::{self, INTEGER, OCTET_STRING, Reader, SEQUENCE, context, element};
+use super::reasons::of_certificate;
+use super::{Hosts, Store, TrustStore, name};
+use std::cmp::Reverse;
 use std::sync::Arc;
+use std::time::Duration;
+use tidelog_trust::{Role, check_usable};
+use tokio_rustls::rustls::Error;
 use tokio_rustls::rustls::crypto::ring::sign::any_supported_type;
-use tokio_rustls::rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
+use tokio_rustls::rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer, UnixTime};
 use tokio_rustls::rustls::sign::{CertifiedKey, SigningKey};
 
 /// A key with its certificates.
@@ -17,11 +22,21 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// The first key of a store that has a certificate there, whatever their order.
+    /// As [`Identity::at`], for the current time.
     ///
     /// # Errors
     /// What is missing in the store.
     pub fn of(store: &Store) -> Result<Identity, String> {
+        Identity::at(store, UnixTime::now().as_secs().cast_signed())
+    }
+
+    /// Selects a key and its certificate chain from a store, whatever their order. Certificates that
+    /// are valid at `now`, in seconds since 1970, are preferred; then the first key; then its
+    /// certificate that expires last.
+    ///
+    /// # Errors
+    /// What is missing in the store.
+    pub fn at(store: &Store, now: i64) -> Result<Identity, String> {
         if store.keys.is_empty() {
             return Err("there is no private key in it".to_owned());
         }
@@ -31,13 +46,16 @@ impl Identity {
         let read = |der| Certificate::read(der).ok_or("a certificate in it is damaged");
         let all = store.certificates.iter().map(|der| read(der));
         let all = all.collect::<Result<Vec<_>, _>>()?;
-        let found = store.keys.iter().find_map(|key| {
-            let signs = |certificate: &Certificate<'_>| signing_key(key, certificate.public_key);
-            all.iter()
-                .enumerate()
-                .find_map(|(at, c)| Some((at, signs(c)?)))
-        });
-        let Some((leaf, key)) = found else {
+        let mut pairs = Vec::new();
+        for (position, key) in store.keys.iter().enumerate() {
+            for (leaf, certificate) in all.iter().enumerate() {
+                let is_invalid = !certificate.is_valid_at(now);
+                let rank = (is_invalid, position, Reverse(certificate.expires_at));
+                let key = signing_key(key, certificate.public_key);
+                pairs.extend(key.map(|key| (rank, leaf, key)));
+            }
+        }
+        let Some((_, leaf, key)) = pairs.into_iter().min_by_key(|(rank, ..)| *rank) else {
             let is_known = store.keys.iter().any(|key| any_supported_type(key).is_ok());
             return Err(if is_known {
                 "none of its certificates belongs to its private key".to_owned()
@@ -47,7 +65,7 @@ impl Identity {
                     .to_owned()
             });
         };
-        let chain = chain(leaf, &all);
+        let chain = chain(leaf, &all, now);
         let expires = chain.iter().map(|at| all[*at].expires_at).min();
         let certificates = chain.iter().map(|at| store.certificates[*at].clone());
         Ok(Identity {
@@ -55,17 +73,69 @@ impl Identity {
             expires_at: expires.unwrap_or(0),
         })
     }
+
+    /// Whether both present the same certificate chain.
+    pub fn is_same(&self, other: &Identity) -> bool {
+        self.key.cert == other.key.cert
+    }
+
+    /// The hosts that its certificate names.
+    pub fn hosts(&self) -> Hosts {
+        Hosts(self.key.cert.first().cloned())
+    }
+
+    /// Checks what every client checks, whichever CAs it trusts: the validity periods at `now`, in
+    /// seconds since 1970, and the extended key usage.
+    ///
+    /// # Errors
+    /// Why clients would reject the certificate chain.
+    pub fn check_as_server(&self, now: i64) -> Result<(), String> {
+        let (leaf, issuers) = (&self.key.cert[0], &self.key.cert[1..]);
+        check_usable(leaf, Role::Server, unix_time(now)).map_err(|error| explain(&error))?;
+        let mut issuers = issuers.iter().filter_map(|der| Certificate::read(der));
+        // Clients use their own copy of a root CA.
+        match issuers.find(|ca| ca.issuer != ca.subject && !ca.is_valid_at(now)) {
+            None => Ok(()),
+            Some(ca) => Err(format!(
+                "the certificate of its intermediate CA {} has expired or is not valid yet",
+                name::text(ca.subject).unwrap_or_default()
+            )),
+        }
+    }
+
+    /// Checks that a server with this truststore accepts the identity from a client at `now`.
+    ///
+    /// # Errors
+    /// Why the server would reject it.
+    pub fn check_as_client(&self, trusted: &TrustStore, now: i64) -> Result<(), String> {
+        let (leaf, issuers) = (&self.key.cert[0], &self.key.cert[1..]);
+        let verifier = trusted.clone().client_verifier(true);
+        let verified = verifier.verify_client_cert(leaf, issuers, unix_time(now));
+        verified.map(drop).map_err(|error| explain(&error))
+    }
 }
 
-/// The certificate at `leaf` and those above it, as far as they are there.
-fn chain(leaf: usize, all: &[Certificate<'_>]) -> Vec<usize> {
+fn unix_time(seconds: i64) -> UnixTime {
+    UnixTime::since_unix_epoch(Duration::from_secs(seconds.try_into().unwrap_or(0)))
+}
+
+fn explain(error: &Error) -> String {
+    match error {
+        Error::InvalidCertificate(error) => of_certificate(error),
+        error => error.to_string(),
+    }
+}
+
+/// The positions of the certificate at `leaf` and of its issuers, as far as the store has them.
+fn chain(leaf: usize, all: &[Certificate<'_>], now: i64) -> Vec<usize> {
     let mut chain = vec![leaf];
     let mut last = leaf;
     while all[last].issuer != all[last].subject {
         let wanted = all[last].issuer;
-        // Several may have the same name. People write the right one next.
-        let mut others = (last + 1..all.len()).chain(0..last);
-        match others.find(|at| all[*at].subject == wanted && !chain.contains(at)) {
+        // Several may have the same name. Of the valid ones, people write the right one next.
+        let others = (last + 1..all.len()).chain(0..last);
+        let named = others.filter(|at| all[*at].subject == wanted && !chain.contains(at));
+        match named.min_by_key(|at| !all[*at].is_valid_at(now)) {
             Some(issuer) => last = issuer,
             None => break,
         }

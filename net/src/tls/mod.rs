@@ -4,8 +4,10 @@
 //! makes a [`Connector`], for servers that connect to each other. What they need comes from a
 //! [`store`], which is read from [`pem`], [`pkcs12`] or [`jks`]; [`cipher`] undoes their passwords.
 //! [`certificate`] reads what a certificate says, [`name`] writes whose it is, [`hosts`] which
-//! machines it is for, and all stand on [`der`].
+//! machines it is for. [`der`] and [`ber`] decode names, keys and keystores. Certificates are
+//! verified by `tidelog-trust`.
 
+mod ber;
 mod certificate;
 mod cipher;
 mod client;
@@ -32,6 +34,7 @@ pub use server::{
     Acceptor, Client, ClientAuth, HANDSHAKE, Load, Offer, Refused, Version, cipher_suites,
 };
 pub use store::{Passwords, Store, StoreKind};
+pub use tidelog_trust::TrustStore;
 
 /// Where connections carry much, so many encrypted bytes are read at a time: by itself TLS reads
 /// four times for one of its records.

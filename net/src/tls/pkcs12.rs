@@ -1,5 +1,6 @@
 //! PKCS #12 (RFC 7292): what `openssl pkcs12` and, since Java 9, `keytool` write.
 
+use super::ber;
 use super::cipher::{self, Purpose, WRONG_PASSWORD};
 use super::der::{OBJECT_ID, OCTET_STRING, Reader, SEQUENCE, context};
 use super::store::Store;
@@ -22,7 +23,8 @@ const DAMAGED: &str = "it is no PKCS12 keystore, or damaged";
 /// # Errors
 /// When a password is wrong, or the file is not of this format.
 pub fn read(bytes: &[u8], password: &str, key_password: &str) -> Result<Store, String> {
-    let mut file = Reader::new(bytes).inside(SEQUENCE).ok_or(DAMAGED)?;
+    let file = normalized(bytes)?;
+    let mut file = Reader::new(&file).inside(SEQUENCE).ok_or(DAMAGED)?;
     file.number().ok_or(DAMAGED)?;
     let (kind, content) = content_info(&mut file).ok_or(DAMAGED)?;
     if kind != DATA {
@@ -35,7 +37,8 @@ pub fn read(bytes: &[u8], password: &str, key_password: &str) -> Result<Store, S
         check_seal(Reader::new(seal), signed, password)?;
     }
     let mut store = Store::default();
-    let mut parts = Reader::new(signed).inside(SEQUENCE).ok_or(DAMAGED)?;
+    let parts = normalized(signed)?;
+    let mut parts = Reader::new(&parts).inside(SEQUENCE).ok_or(DAMAGED)?;
     while !parts.is_empty() {
         let (kind, content) = content_info(&mut parts).ok_or(DAMAGED)?;
         let bags = if kind == ENCRYPTED_DATA {
@@ -44,9 +47,14 @@ pub fn read(bytes: &[u8], password: &str, key_password: &str) -> Result<Store, S
             let plain = Reader::new(content).expect(OCTET_STRING);
             plain.ok_or(DAMAGED)?.to_vec()
         };
-        read_bags(&bags, key_password, &mut store)?;
+        read_bags(&normalized(&bags)?, key_password, &mut store)?;
     }
     Ok(store)
+}
+
+/// Each layer that is wrapped in an octet string may be BER again.
+fn normalized(bytes: &[u8]) -> Result<Vec<u8>, &'static str> {
+    ber::normalize(bytes).map(|(der, _)| der).ok_or(DAMAGED)
 }
 
 /// Kind and content of the next part.
@@ -87,9 +95,12 @@ fn decrypt_part(content: &[u8], password: &str) -> Result<Vec<u8>, String> {
     let mut info = encrypted.inside(SEQUENCE).ok_or(DAMAGED)?;
     info.expect(OBJECT_ID).ok_or(DAMAGED)?;
     let algorithm = info.expect(SEQUENCE).ok_or(DAMAGED)?;
-    // `[0]`, and bytes rather than elements.
-    let data = info.expect(0x80).ok_or(DAMAGED)?;
-    cipher::decrypt(algorithm, data, password)
+    // An octet string with the implicit tag `[0]`, in segments or in one piece.
+    let data = match info.optional(context(0)) {
+        Some(segments) => ber::join_segments(segments),
+        None => info.expect(0x80).map(<[u8]>::to_vec),
+    };
+    cipher::decrypt(algorithm, &data.ok_or(DAMAGED)?, password)
 }
 
 fn read_bags(bags: &[u8], key_password: &str, store: &mut Store) -> Result<(), String> {

@@ -6,6 +6,9 @@ use tokio_rustls::rustls::{AlertDescription, CertificateError, Error};
 /// What [`reason`] says of who answers in plain text.
 pub const NOT_TLS: &str = "it does not speak TLS";
 
+const SUPPORTED_KEYS: &str =
+    "supported keys are RSA from 2048 bits, ECDSA with P-256 or P-384 (not P-521), and Ed25519";
+
 /// What has failed, said of the other side.
 pub fn reason(error: &io::Error) -> String {
     let inner = error
@@ -16,7 +19,11 @@ pub fn reason(error: &io::Error) -> String {
             "it left in the middle of the handshake".to_owned()
         }
         None => error.to_string(),
-        Some(Error::NoCertificatesPresented) => "it has shown no certificate".to_owned(),
+        // A client withholds a certificate that the server's request rules out.
+        Some(Error::NoCertificatesPresented) => format!(
+            "it sent no certificate: it has none, or none with a trusted issuer and a supported \
+             key; {SUPPORTED_KEYS}"
+        ),
         Some(Error::InvalidMessage(_)) => NOT_TLS.to_owned(),
         Some(Error::InvalidCertificate(error)) => of_certificate(error),
         Some(Error::AlertReceived(
@@ -42,14 +49,20 @@ fn shown(names: &[String]) -> String {
     }
 }
 
-fn of_certificate(error: &CertificateError) -> String {
+pub(super) fn of_certificate(error: &CertificateError) -> String {
     match error {
         CertificateError::ApplicationVerificationFailure => {
             "no rule makes a user of its name".to_owned()
         }
         CertificateError::UnknownIssuer => {
-            "an authority that is not trusted here has signed its certificate".to_owned()
+            "its certificate is not trusted here: the truststore contains neither the certificate \
+             nor a CA that issued it"
+                .to_owned()
         }
+        CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+        | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => format!(
+            "its certificate chain has an unsupported key or signature algorithm; {SUPPORTED_KEYS}"
+        ),
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
             "its certificate is not for this use: servers need the extended key usage serverAuth, \
              clients clientAuth, and brokers both"

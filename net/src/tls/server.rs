@@ -2,7 +2,7 @@
 
 use super::client_names::{self, Admits, NameCheck};
 use super::reasons::reason;
-use super::{Hosts, Identity, LARGE_WRITE_BYTES, READ_AHEAD_BYTES, Store};
+use super::{Hosts, Identity, LARGE_WRITE_BYTES, READ_AHEAD_BYTES, Store, TrustStore};
 use crate::Stream;
 use std::io;
 use std::sync::Arc;
@@ -11,12 +11,10 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
-use tokio_rustls::rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use tokio_rustls::rustls::server::NoServerSessionStorage;
 use tokio_rustls::rustls::sign::SingleCertAndKey;
 use tokio_rustls::rustls::version::{TLS12, TLS13};
-use tokio_rustls::rustls::{
-    RootCertStore, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion,
-};
+use tokio_rustls::rustls::{ServerConfig, SupportedCipherSuite, SupportedProtocolVersion};
 
 /// What a handshake begins with, which no message of Kafka's does, nor one of HTTP.
 pub const HANDSHAKE: u8 = 0x16;
@@ -50,9 +48,10 @@ pub enum Load {
 }
 
 /// Clients that show certificates.
+#[derive(Clone)]
 pub struct ClientAuth {
-    /// Who may have signed them.
-    pub authorities: RootCertStore,
+    /// The trusted CAs, and certificates that are trusted directly.
+    pub authorities: TrustStore,
     /// Whether clients without one are refused.
     pub is_required: bool,
     /// Whose certificates are taken.
@@ -60,17 +59,19 @@ pub struct ClientAuth {
 }
 
 impl ClientAuth {
-    /// The certificates of a store, as authorities.
+    /// The certificates of a truststore.
     ///
     /// # Errors
-    /// When there is none that can be one.
-    pub fn authorities(store: Store) -> Result<RootCertStore, String> {
-        let mut authorities = RootCertStore::empty();
-        match authorities.add_parsable_certificates(store.certificates) {
-            (0, 0) => Err("there is no certificate in it".to_owned()),
-            (0, _) => Err("none of its certificates can be read".to_owned()),
-            _ => Ok(authorities),
+    /// When it has no certificate that can be parsed.
+    pub fn authorities(store: Store) -> Result<TrustStore, String> {
+        if store.certificates.is_empty() {
+            return Err("there is no certificate in it".to_owned());
         }
+        let trusted = TrustStore::of_parsable(store.certificates);
+        if trusted.is_empty() {
+            return Err("none of its certificates can be read".to_owned());
+        }
+        Ok(trusted)
     }
 }
 
@@ -136,25 +137,16 @@ impl Acceptor {
     /// When no version goes with any of the cipher suites.
     pub fn new(offer: Offer) -> Result<Acceptor, String> {
         let provider = provider(&offer.cipher_suites);
-        let config = ServerConfig::builder_with_provider(provider.clone())
+        let config = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&versions(&offer.versions))
             .map_err(|error| error.to_string())?;
         let asks = offer.client_auth.is_some();
         let config = match offer.client_auth {
             None => config.with_no_client_auth(),
-            Some(clients) => {
-                let authorities = Arc::new(clients.authorities);
-                let check = WebPkiClientVerifier::builder_with_provider(authorities, provider);
-                let check = if clients.is_required {
-                    check
-                } else {
-                    check.allow_unauthenticated()
-                };
-                config.with_client_cert_verifier(Arc::new(NameCheck {
-                    certificates: check.build().map_err(|error| error.to_string())?,
-                    admits: clients.admits,
-                }))
-            }
+            Some(clients) => config.with_client_cert_verifier(Arc::new(NameCheck {
+                certificates: clients.authorities.client_verifier(clients.is_required),
+                admits: clients.admits,
+            })),
         };
         let expires_at = offer.identity.expires_at;
         let key = SingleCertAndKey::from(offer.identity.key);

@@ -2,7 +2,7 @@
 
 use super::cipher::{self, WRONG_PASSWORD};
 use super::der::{OCTET_STRING, Reader, SEQUENCE};
-use super::{jks, pem, pkcs12};
+use super::{Certificate, jks, pem, pkcs12};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use tokio_rustls::rustls::pki_types::{
@@ -60,6 +60,17 @@ impl Store {
                 })
             }
         }
+    }
+
+    /// The first time after `now` at which one of its certificates becomes valid or invalid, both in
+    /// seconds since 1970.
+    pub fn next_validity_change(&self, now: i64) -> Option<i64> {
+        let all = self
+            .certificates
+            .iter()
+            .filter_map(|c| Certificate::read(c));
+        let changes = all.flat_map(|c| [c.valid_from, c.expires_at.saturating_add(1)]);
+        changes.filter(|at| *at > now).min()
     }
 
     /// All of it as PEM without passwords, for who takes nothing else.

@@ -4,10 +4,11 @@ use bytes::Bytes;
 use std::fs;
 use std::io;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_storage::log::Slice;
+use tidelog_test_certificates::rcgen::IsCa;
 use tidelog_test_certificates::{Authority, Certified};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -18,6 +19,8 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName}
 use tokio_rustls::rustls::version::{TLS12, TLS13};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore, SupportedProtocolVersion};
 
+/// In seconds since 1970.
+const NEW_YEAR_2080: i64 = 3_471_292_800;
 const NO_PASSWORDS: Passwords<'_> = Passwords {
     store: "",
     key: None,
@@ -424,4 +427,92 @@ async fn servers_call_each_other_and_both_show_certificates() {
     let stranger = other.certify("broker").expect("a certificate");
     let (heard, _) = call(&stranger, &second, &ours, "b2.example.com").await;
     assert!(heard.is_err());
+}
+
+#[tokio::test]
+async fn a_trusted_certificate_that_is_no_ca_cannot_issue_others() {
+    let ann = Authority::with("ann", |params| params.is_ca = IsCa::ExplicitNoCa);
+    let ann = ann.expect("a certificate");
+    let (own, forged) = (ann.own(), ann.certify("admin").expect("a certificate"));
+    let (heard, _) = call(&own, &own, &ann, "localhost").await;
+    assert_eq!(heard, Ok(MUCH));
+    let (_, accepted) = call(&forged, &own, &ann, "localhost").await;
+    let rejected = accepted.expect_err("a forged client").to_string();
+    assert!(rejected.contains("not trusted here"), "{rejected}");
+    let (heard, _) = call(&own, &forged, &ann, "localhost").await;
+    let rejected = heard.expect_err("a forged server");
+    assert!(rejected.contains("not trusted here"), "{rejected}");
+}
+
+#[tokio::test]
+async fn a_self_signed_ca_certificate_in_the_truststore_is_accepted_from_its_holder() {
+    let ann = authority("ann");
+    let (heard, accepted) = call(&ann.own(), &ann.own(), &ann, "localhost").await;
+    assert_eq!((heard, accepted.map(drop)), (Ok(MUCH), Ok(())));
+}
+
+#[test]
+fn a_valid_certificate_is_preferred_to_an_expired_one() {
+    let root = authority("CA");
+    let expired = root.certify_for("broker", 2020..2021).expect("issued");
+    let renew = |years| root.renew("broker", years, &expired.key).expect("issued");
+    let (renewed, future) = (renew(2020..2080), renew(2089..2090));
+    let other_key = root.certify_for("broker", 2020..2080).expect("issued");
+    for text in [
+        expired.keystore() + &renewed.certificate,
+        future.keystore() + &renewed.certificate,
+        renew(2020..2070).keystore() + &renewed.certificate,
+        expired.keystore() + &other_key.keystore(),
+    ] {
+        let identity = Identity::of(&pem(&text)).expect("an identity");
+        assert_eq!(identity.expires_at, NEW_YEAR_2080);
+    }
+    let intermediate = |years| root.intermediate("Issuing CA", years).expect("a CA");
+    let (old, new) = (intermediate(2020..2021), intermediate(2020..2080));
+    let broker = new.certify("broker").expect("issued").keystore();
+    let identity = Identity::of(&pem(&(broker + &old.pem() + &new.pem())));
+    assert_eq!(identity.expect("an identity").expires_at, NEW_YEAR_2080);
+}
+
+/// The file was written by Bouncy Castle 1.72 with its defaults. Its key is used nowhere else.
+#[test]
+fn a_keystore_with_indefinite_lengths_is_read() {
+    let bytes = include_bytes!("bouncy-castle.p12");
+    assert_eq!(bytes[..2], [0x30, 0x80]);
+    let read = |store| Store::read(StoreKind::Java, bytes, Passwords { store, key: None });
+    let identity = Identity::of(&read("secret").expect("a store")).expect("an identity");
+    assert_eq!(identity.key.cert.len(), 2);
+    assert_eq!(identity.hosts().names(), ["localhost"]);
+    assert_eq!(read("other"), Err("the password is wrong".to_owned()));
+}
+
+#[tokio::test]
+async fn a_client_with_a_p521_key_is_rejected_with_the_supported_keys() {
+    let ours = authority("CA");
+    let acceptor = acceptor(&ours.certify("broker").expect("issued"), &ours, true);
+    let folder = tempfile::tempdir().expect("a folder");
+    fs::write(folder.path().join("ca.pem"), ours.own().keystore()).expect("written");
+    openssl(
+        folder.path(),
+        "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-521 -nodes -subj /CN=ann -CA ca.pem \
+         -addext basicConstraints=CA:FALSE -keyout ann.key -out ann.pem",
+    );
+    let listener = Network::System.bind("127.0.0.1:0").await.expect("bound");
+    let address = format!("127.0.0.1:{}", listener.port().expect("a port"));
+    for version in ["-tls1_2", "-tls1_3"] {
+        let _client = tokio::process::Command::new("openssl")
+            .args(["s_client", version, "-connect", &address])
+            .args(["-cert", "ann.pem", "-key", "ann.key"])
+            .current_dir(folder.path())
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .kill_on_drop(true)
+            .spawn()
+            .expect("openssl is installed");
+        let (stream, _) = listener.accept().await.expect("accepted");
+        let rejected = acceptor.accept(stream).await.map(drop);
+        let reason = rejected.expect_err(version).to_string();
+        assert!(reason.contains("not P-521"), "{version}: {reason}");
+    }
 }

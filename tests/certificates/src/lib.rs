@@ -1,5 +1,7 @@
 //! Authorities and certificates for tests, made anew by each of them.
 
+pub use rcgen;
+
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, Error, ExtendedKeyUsagePurpose,
     IsCa, KeyPair, date_time_ymd,
@@ -27,12 +29,41 @@ impl Authority {
     /// # Errors
     /// When the system has no randomness.
     pub fn new(name: &str) -> Result<Authority, Error> {
+        Authority::with(name, |_| {})
+    }
+
+    /// As [`Authority::new`], with changed parameters. It signs even if it is then no CA.
+    ///
+    /// # Errors
+    /// When the system has no randomness.
+    pub fn with(
+        name: &str,
+        change: impl FnOnce(&mut CertificateParams),
+    ) -> Result<Authority, Error> {
         let mut params = params(name, GOOD, &HERE)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        Ok(Authority(CertifiedIssuer::self_signed(
-            params,
-            KeyPair::generate()?,
-        )?))
+        change(&mut params);
+        let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate()?);
+        Ok(Authority(issuer?))
+    }
+
+    /// An intermediate CA, valid from the first day of a year to the first of another.
+    ///
+    /// # Errors
+    /// When the system has no randomness.
+    pub fn intermediate(&self, name: &str, years: Range<i32>) -> Result<Authority, Error> {
+        let mut params = params(name, years, &[])?;
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let issuer = CertifiedIssuer::signed_by(params, KeyPair::generate()?, &self.0);
+        Ok(Authority(issuer?))
+    }
+
+    /// Its own certificate and key.
+    pub fn own(&self) -> Certified {
+        Certified {
+            certificate: self.pem(),
+            key: self.0.key().serialize_pem(),
+        }
     }
 
     /// Its own certificate, as PEM.
@@ -66,14 +97,34 @@ impl Authority {
         years: Range<i32>,
         hosts: &[&str],
     ) -> Result<Certified, Error> {
-        let mut params = params(name, years, hosts)?;
-        params.extended_key_usages = vec![
-            ExtendedKeyUsagePurpose::ServerAuth,
-            ExtendedKeyUsagePurpose::ClientAuth,
-        ];
-        let key = KeyPair::generate()?;
+        self.sign(leaf_params(name, years, hosts)?, &KeyPair::generate()?)
+    }
+
+    /// As [`Authority::certify`], with changed parameters.
+    ///
+    /// # Errors
+    /// When the system has no randomness.
+    pub fn certify_with(
+        &self,
+        name: &str,
+        change: impl FnOnce(&mut CertificateParams),
+    ) -> Result<Certified, Error> {
+        let mut params = leaf_params(name, GOOD, &HERE)?;
+        change(&mut params);
+        self.sign(params, &KeyPair::generate()?)
+    }
+
+    /// As [`Authority::certify_for`], for the key of an existing certificate.
+    ///
+    /// # Errors
+    /// When the key cannot be parsed.
+    pub fn renew(&self, name: &str, years: Range<i32>, key: &str) -> Result<Certified, Error> {
+        self.sign(leaf_params(name, years, &HERE)?, &KeyPair::from_pem(key)?)
+    }
+
+    fn sign(&self, params: CertificateParams, key: &KeyPair) -> Result<Certified, Error> {
         Ok(Certified {
-            certificate: params.signed_by(&key, &self.0)?.pem(),
+            certificate: params.signed_by(key, &self.0)?.pem(),
             key: key.serialize_pem(),
         })
     }
@@ -84,6 +135,15 @@ impl Certified {
     pub fn keystore(&self) -> String {
         format!("{}{}", self.key, self.certificate)
     }
+}
+
+fn leaf_params(name: &str, years: Range<i32>, hosts: &[&str]) -> Result<CertificateParams, Error> {
+    let mut params = params(name, years, hosts)?;
+    params.extended_key_usages = vec![
+        ExtendedKeyUsagePurpose::ServerAuth,
+        ExtendedKeyUsagePurpose::ClientAuth,
+    ];
+    Ok(params)
 }
 
 fn params(name: &str, years: Range<i32>, hosts: &[&str]) -> Result<CertificateParams, Error> {
