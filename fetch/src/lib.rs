@@ -1,11 +1,13 @@
 //! Gets and posts small documents by HTTP/1.1, such as the keys and tokens of an identity provider.
 //!
 //! A [`Fetcher`] has limits of time and size, so that a server that hangs or never ends does no
-//! harm, and knows by which [`Authorities`] servers with `https:` are trusted. Where an address
-//! leads elsewhere is told and not followed.
+//! harm, and knows by which [`Authorities`] servers with `https:` are trusted. It follows
+//! redirects of a GET on the same host, and uses the proxy in `HTTPS_PROXY`, `HTTP_PROXY` or
+//! `ALL_PROXY` unless `NO_PROXY` lists the host.
 
 #![warn(missing_docs)]
 
+mod proxy;
 mod tls;
 mod url;
 
@@ -15,14 +17,22 @@ use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
+use hyper::header::HeaderValue;
 use hyper::{Method, Request, Response, StatusCode, header};
+use hyper_util::client::proxy::matcher::Matcher;
 use hyper_util::rt::TokioIo;
+use proxy::Route;
 use std::error::Error;
 use std::pin::pin;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 use url::Url;
+
+/// Web application firewalls reject requests without one.
+const USER_AGENT: HeaderValue =
+    HeaderValue::from_static(concat!("tidelog/", env!("CARGO_PKG_VERSION")));
+const REDIRECTS: [u16; 5] = [301, 302, 303, 307, 308];
+const REDIRECTS_MAX: usize = 5;
 
 /// Why there is no answer. Addresses are shown without what follows a `?`.
 #[derive(Debug, thiserror::Error)]
@@ -71,6 +81,8 @@ pub struct Answer {
     pub status: u16,
     /// Where it says that the document is, if not there.
     pub location: Option<String>,
+    /// How long the server asks the client to wait before it retries.
+    pub retry_after: Option<Duration>,
     /// The document.
     pub body: Bytes,
 }
@@ -125,7 +137,8 @@ impl Fetcher {
     /// # Errors
     /// When there is no answer within the limits. One that is no success is an [`Answer`], too.
     pub async fn get(&self, url: &str) -> Result<Answer, FetchError> {
-        self.ask(Method::GET, url, &[], Bytes::new()).await
+        self.ask(&Matcher::from_env(), Method::GET, url, &[], Bytes::new())
+            .await
     }
 
     /// Posts `body` to `url`, with headers as pairs of name and value.
@@ -138,51 +151,90 @@ impl Fetcher {
         headers: &[(&str, &str)],
         body: impl Into<Bytes>,
     ) -> Result<Answer, FetchError> {
-        self.ask(Method::POST, url, headers, body.into()).await
+        self.ask(
+            &Matcher::from_env(),
+            Method::POST,
+            url,
+            headers,
+            body.into(),
+        )
+        .await
     }
 
+    /// Sends a request and follows redirects, within the time limit.
     async fn ask(
         &self,
+        proxies: &Matcher,
         method: Method,
         url: &str,
         headers: &[(&str, &str)],
         body: Bytes,
     ) -> Result<Answer, FetchError> {
-        let url = Url::parse(url)?;
-        let broken = |reason: String| FetchError::Connection {
-            url: url.to_string(),
-            reason,
-        };
-        let mut request = Request::builder()
-            .method(method)
-            .uri(url.path())
-            .header(header::HOST, url.authority())
-            .header(header::ACCEPT, "application/json")
-            .header(header::CONNECTION, "close");
-        for (name, value) in headers {
-            request = request.header(*name, *value);
-        }
-        let request = request.body(Full::new(body));
-        let request = request.map_err(|error| broken(error.to_string()))?;
+        let first = Url::parse(url)?;
         let asking = async {
-            let stream = TcpStream::connect((url.host(), url.port())).await;
-            let stream = stream.map_err(|error| broken(error.to_string()))?;
-            if !url.is_encrypted() {
-                return self.exchange(stream, request, &url).await;
+            let (mut url, mut redirects) = (first.clone(), 0);
+            loop {
+                let answer = self.send(proxies, &method, &url, headers, body.clone());
+                let answer = answer.await?;
+                // A POST carries credentials, which go only where the settings say.
+                let follows = method == Method::GET
+                    && REDIRECTS.contains(&answer.status)
+                    && redirects < REDIRECTS_MAX;
+                let location = answer.location.as_deref().filter(|_| follows);
+                match location.and_then(|location| url.redirected(location)) {
+                    Some(next) => (url, redirects) = (next, redirects + 1),
+                    None => return Ok(answer),
+                }
             }
-            let connector = self.authorities.connector().await;
-            let connector = connector.map_err(FetchError::Authorities)?;
-            let stream = tls::connect(&connector, url.host(), stream).await;
-            let stream = stream.map_err(|error| broken(error.to_string()))?;
-            self.exchange(stream, request, &url).await
         };
         let answer = tokio::time::timeout(self.time_max, asking).await;
         answer.unwrap_or_else(|_| {
             Err(FetchError::Time {
-                url: url.to_string(),
+                url: first.to_string(),
                 limit: self.time_max,
             })
         })
+    }
+
+    /// Sends one request on a new connection.
+    async fn send(
+        &self,
+        proxies: &Matcher,
+        method: &Method,
+        url: &Url,
+        headers: &[(&str, &str)],
+        body: Bytes,
+    ) -> Result<Answer, FetchError> {
+        let broken = |reason: String| FetchError::Connection {
+            url: url.to_string(),
+            reason,
+        };
+        let route = Route::to(url, proxies);
+        let mut request = Request::builder()
+            .method(method)
+            .uri(route.request_target())
+            .header(header::HOST, url.authority())
+            .header(header::ACCEPT, "application/json")
+            .header(header::CONNECTION, "close");
+        if let Some(credentials) = route.authorization() {
+            request = request.header(header::PROXY_AUTHORIZATION, credentials);
+        }
+        for (name, value) in headers {
+            request = request.header(*name, *value);
+        }
+        let request = request.body(Full::new(body));
+        let mut request = request.map_err(|error| broken(error.to_string()))?;
+        let user_agent = request.headers_mut().entry(header::USER_AGENT);
+        user_agent.or_insert(USER_AGENT);
+        let stream = route.connect().await.map_err(broken)?;
+        if !url.is_encrypted() {
+            return self.exchange(stream, request, url).await;
+        }
+        let connector = self.authorities.connector().await;
+        let connector = connector.map_err(FetchError::Authorities)?;
+        let stream = tls::connect(&connector, url.host(), stream).await;
+        let stream = stream.map_err(|error| broken(error.to_string()))?;
+        self.exchange(stream, request, url).await
     }
 
     /// One question and its answer.
@@ -215,6 +267,8 @@ impl Fetcher {
         let status = response.status().as_u16();
         let location = response.headers().get(header::LOCATION);
         let location = location.map(|at| String::from_utf8_lossy(at.as_bytes()).into_owned());
+        let retry_after = response.headers().get(header::RETRY_AFTER);
+        let retry_after = retry_after.and_then(|value| delay(value, SystemTime::now()));
         let body = Limited::new(response.into_body(), self.bytes_max);
         let body = body.collect().await.map_err(|error| {
             if error.is::<LengthLimitError>() {
@@ -231,9 +285,20 @@ impl Fetcher {
         Ok(Answer {
             status,
             location,
+            retry_after,
             body: body.to_bytes(),
         })
     }
+}
+
+/// Parses `Retry-After`, which is a number of seconds or a date (RFC 9110, section 10.2.3).
+fn delay(value: &HeaderValue, now: SystemTime) -> Option<Duration> {
+    let text = value.to_str().ok()?.trim();
+    if let Ok(seconds) = text.parse() {
+        return Some(Duration::from_secs(seconds));
+    }
+    let date = httpdate::parse_http_date(text).ok()?;
+    Some(date.duration_since(now).unwrap_or_default())
 }
 
 /// hyper says what went wrong in the cause only.

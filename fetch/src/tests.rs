@@ -1,6 +1,7 @@
 use super::*;
 use std::sync::Arc;
-use tidelog_test_certificates::Authority;
+use tidelog_test_certificates::rcgen::IsCa;
+use tidelog_test_certificates::{Authority, Certified};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
@@ -37,6 +38,15 @@ async fn serve(end: &'static str, answer: String) -> (u16, JoinHandle<String>) {
         talk(stream, (end, &answer)).await
     });
     (port, served)
+}
+
+fn acceptor(server: &Certified) -> TlsAcceptor {
+    let chain = vec![CertificateDer::from_pem_slice(server.certificate.as_bytes()).unwrap()];
+    let key = PrivateKeyDer::from_pem_slice(server.key.as_bytes()).unwrap();
+    let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
+    let config = config.with_safe_default_protocol_versions().unwrap();
+    let config = config.with_no_client_auth().with_single_cert(chain, key);
+    TlsAcceptor::from(Arc::new(config.unwrap()))
 }
 
 fn http(status: &str, headers: &str, body: &str) -> String {
@@ -124,12 +134,7 @@ async fn what_is_no_http_is_an_error() {
 async fn a_server_is_trusted_by_its_authority_only() {
     let authority = Authority::new("CA").unwrap();
     let server = authority.certify("server").unwrap();
-    let chain = vec![CertificateDer::from_pem_slice(server.certificate.as_bytes()).unwrap()];
-    let key = PrivateKeyDer::from_pem_slice(server.key.as_bytes()).unwrap();
-    let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
-    let config = config.with_safe_default_protocol_versions().unwrap();
-    let config = config.with_no_client_auth().with_single_cert(chain, key);
-    let acceptor = TlsAcceptor::from(Arc::new(config.unwrap()));
+    let acceptor = acceptor(&server);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!(
         "https://127.0.0.1:{}/",
@@ -162,4 +167,150 @@ async fn a_server_is_trusted_by_its_authority_only() {
     let refused = get("").await.unwrap_err();
     assert!(refused.contains("ca.pem has no certificate"), "{refused}");
     served.abort();
+}
+
+/// A fetcher that trusts `pem`, which is in the returned file.
+fn trusting(pem: &str) -> (Fetcher, tempfile::NamedTempFile) {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, pem).unwrap();
+    let fetcher = Fetcher {
+        authorities: Authorities::File(file.path().to_owned()),
+        ..FETCHER
+    };
+    (fetcher, file)
+}
+
+#[tokio::test]
+async fn a_trusted_certificate_that_is_no_ca_cannot_issue_others() {
+    let ann = Authority::with("ann", |params| params.is_ca = IsCa::ExplicitNoCa).unwrap();
+    let (fetcher, _file) = trusting(&ann.pem());
+    for (server, is_trusted) in [(ann.own(), true), (ann.certify("id").unwrap(), false)] {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("https://{}/", listener.local_addr().unwrap());
+        let serve = async {
+            let (stream, _) = listener.accept().await.unwrap();
+            if let Ok(stream) = acceptor(&server).accept(stream).await {
+                talk(stream, ("\r\n\r\n", &http("200 OK", "", ""))).await;
+            }
+        };
+        let ((), answer) = tokio::join!(serve, fetcher.get(&url));
+        assert_eq!(answer.is_ok(), is_trusted, "{answer:?}");
+    }
+}
+
+#[tokio::test]
+async fn requests_have_one_user_agent() {
+    for (headers, expected) in [(&[][..], "tidelog/"), (&[("User-Agent", "own")], "own")] {
+        let (port, served) = serve("\r\n\r\n", http("200 OK", "", "")).await;
+        let url = format!("http://127.0.0.1:{port}");
+        FETCHER.post(&url, headers, "").await.unwrap();
+        let request = served.await.unwrap();
+        assert_eq!(request.matches("user-agent").count(), 1, "{request}");
+        assert!(
+            request.contains(&format!("user-agent: {expected}")),
+            "{request}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_get_follows_a_limited_number_of_redirects_and_a_post_none() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}/", listener.local_addr().unwrap());
+    let moved = http("301 Moved Permanently", "location: /moved\r\n", "");
+    // The server redirects a number of times, and returns the last request.
+    let serve = async |redirects: usize, last: &str| {
+        let mut request = String::new();
+        for answer in std::iter::repeat_n(&*moved, redirects).chain([last]) {
+            request = talk(listener.accept().await.unwrap().0, ("\r\n\r\n", answer)).await;
+        }
+        request
+    };
+    let keys = http("200 OK", "", "keys");
+    let (request, answer) = tokio::join!(serve(1, &keys), FETCHER.get(&url));
+    assert!(request.starts_with("GET /moved "), "{request}");
+    assert_eq!(answer.unwrap().document().unwrap(), "keys");
+    let (_, answer) = tokio::join!(serve(REDIRECTS_MAX, &moved), FETCHER.get(&url));
+    assert_eq!(answer.unwrap().status, 301);
+    let (_, answer) = tokio::join!(serve(0, &moved), FETCHER.post(&url, &[], ""));
+    assert_eq!(answer.unwrap().status, 301);
+}
+
+/// The mock proxy answers in place of the server, so the server's name is never resolved.
+async fn get_through(fetcher: &Fetcher, proxy_port: u16, url: &str) -> Result<Answer, FetchError> {
+    let proxy = format!("http://ann:secret@127.0.0.1:{proxy_port}");
+    let proxies = Matcher::builder().all(proxy).build();
+    let answer = fetcher.ask(&proxies, Method::GET, url, &[], Bytes::new());
+    answer.await
+}
+
+const PROXY_CREDENTIALS: &str = "proxy-authorization: Basic YW5uOnNlY3JldA==\r\n";
+
+#[tokio::test]
+async fn a_proxy_forwards_plain_requests_except_to_loopback() {
+    let (proxy, served) = serve("\r\n\r\n", http("200 OK", "", "proxied")).await;
+    let (direct, _served) = serve("\r\n\r\n", http("200 OK", "", "direct")).await;
+    let answer = get_through(&FETCHER, proxy, &format!("http://127.0.0.1:{direct}")).await;
+    assert_eq!(answer.unwrap().body, "direct");
+    let answer = get_through(&FETCHER, proxy, "http://id.invalid/keys").await;
+    assert_eq!(answer.unwrap().body, "proxied");
+    let request = served.await.unwrap();
+    assert!(
+        request.starts_with("GET http://id.invalid/keys HTTP/1.1"),
+        "{request}"
+    );
+    assert!(request.contains(PROXY_CREDENTIALS), "{request}");
+}
+
+#[tokio::test]
+async fn a_proxy_tunnels_encrypted_requests() {
+    let authority = Authority::new("CA").unwrap();
+    let server = authority.certify_hosts("id", 2020..2090, &["id.invalid"]);
+    let acceptor = acceptor(&server.unwrap());
+    let (fetcher, _file) = trusting(&authority.pem());
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = listener.local_addr().unwrap().port();
+    let proxy = async {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        let mut connect = Vec::new();
+        while !connect.ends_with(b"\r\n\r\n") {
+            connect.push(stream.read_u8().await.unwrap());
+        }
+        stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
+        let stream = acceptor.accept(stream).await.unwrap();
+        let request = talk(stream, ("\r\n\r\n", &http("200 OK", "", "keys"))).await;
+        (String::from_utf8(connect).unwrap(), request)
+    };
+    let get = get_through(&fetcher, port, "https://id.invalid/keys");
+    let ((connect, request), answer) = tokio::join!(proxy, get);
+    assert_eq!(answer.unwrap().body, "keys");
+    assert!(connect.starts_with("CONNECT id.invalid:443 "), "{connect}");
+    assert!(connect.contains(PROXY_CREDENTIALS), "{connect}");
+    assert!(
+        request.starts_with("GET /keys ") && !request.contains("proxy-"),
+        "{request}"
+    );
+
+    let (port, _served) = serve("\r\n\r\n", http("407 No", "", "")).await;
+    let error = get_through(&fetcher, port, "https://id.invalid/keys").await;
+    let error = error.unwrap_err().to_string();
+    assert!(
+        error.contains("proxy http://127.0.0.1:") && !error.contains("secret"),
+        "{error}"
+    );
+}
+
+#[test]
+fn retry_after_is_seconds_or_a_date() {
+    let now = SystemTime::UNIX_EPOCH + Duration::from_secs(60);
+    for (value, seconds) in [
+        ("30", Some(30)),
+        ("Thu, 01 Jan 1970 00:02:00 GMT", Some(60)),
+        ("Thu, 01 Jan 1970 00:00:00 GMT", Some(0)),
+        ("-1", None),
+        ("soon", None),
+    ] {
+        let parsed = delay(&HeaderValue::from_static(value), now);
+        assert_eq!(parsed, seconds.map(Duration::from_secs), "{value}");
+    }
 }

@@ -4,6 +4,7 @@ use crate::FetchError;
 use hyper::Uri;
 use hyper::http::uri::Scheme;
 use std::fmt;
+use std::net::IpAddr;
 
 /// An address with `http:` or `https:`.
 #[derive(Debug, Clone)]
@@ -28,6 +29,40 @@ impl Url {
         let uri = text.parse::<Uri>();
         let uri = uri.map_err(|error| wrong(shown, &error.to_string()))?;
         Ok(Url(uri))
+    }
+
+    /// Resolves the `Location` of a redirect. Returns `None` unless it leads to the same host, and
+    /// from `https:` to `https:`.
+    pub fn redirected(&self, location: &str) -> Option<Url> {
+        let (scheme, authority) = (self.0.scheme_str()?, self.authority());
+        let (path, _) = location.split_once('?').unwrap_or((location, ""));
+        let own_path = self.0.path();
+        let absolute = if path.contains("://") {
+            location.to_owned()
+        } else if path.starts_with("//") {
+            format!("{scheme}:{location}")
+        } else if path.starts_with('/') {
+            format!("{scheme}://{authority}{location}")
+        } else if path.is_empty() {
+            format!("{scheme}://{authority}{own_path}{location}")
+        } else {
+            let (directory, _) = own_path.rsplit_once('/')?;
+            format!("{scheme}://{authority}{directory}/{location}")
+        };
+        let next = Url::parse(&absolute).ok()?;
+        let is_downgrade = self.is_encrypted() && !next.is_encrypted();
+        (next.host().eq_ignore_ascii_case(self.host()) && !is_downgrade).then_some(next)
+    }
+
+    pub fn uri(&self) -> &Uri {
+        &self.0
+    }
+
+    pub fn is_loopback(&self) -> bool {
+        match self.host().parse::<IpAddr>() {
+            Ok(address) => address.to_canonical().is_loopback(),
+            Err(_) => self.host().eq_ignore_ascii_case("localhost"),
+        }
     }
 
     pub fn is_encrypted(&self) -> bool {
@@ -100,5 +135,27 @@ mod tests {
             let is_told = refused.contains(reason) && !refused.contains("ecret");
             assert!(is_told, "{refused}");
         }
+    }
+
+    #[test]
+    fn redirects_stay_on_the_host_and_keep_encryption() {
+        let from = Url::parse("https://a/realm/keys?x=1").unwrap();
+        for (location, expected) in [
+            ("/new?to=http://b", Some("https://a/new?to=http://b")),
+            ("keys/", Some("https://a/realm/keys/")),
+            ("?y=2", Some("https://a/realm/keys?y=2")),
+            ("//A:8443/k", Some("https://A:8443/k")),
+            ("https://a/k", Some("https://a/k")),
+            ("http://a/k", None),
+            ("https://b/k", None),
+            ("//b/k", None),
+            ("https://a@b/k", None),
+            ("file:///etc/keys", None),
+        ] {
+            let next = from.redirected(location).map(|url| url.uri().to_string());
+            assert_eq!(next.as_deref(), expected, "{location}");
+        }
+        let plain = Url::parse("http://a/k").unwrap();
+        assert!(plain.redirected("https://a/k").is_some());
     }
 }

@@ -1,0 +1,72 @@
+//! Opens connections, directly or through the HTTP proxy that the environment names.
+
+use crate::url::Url;
+use crate::with_cause;
+use hyper::HeaderMap;
+use hyper::header::{self, HeaderValue};
+use hyper::http::uri::Scheme;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::connect::proxy::Tunnel;
+use hyper_util::client::proxy::matcher::{Intercept, Matcher};
+use tokio::net::TcpStream;
+use tower::ServiceExt as _;
+
+/// The way to one server.
+pub struct Route<'a> {
+    url: &'a Url,
+    proxy: Option<Intercept>,
+}
+
+impl Route<'_> {
+    /// A proxy cannot reach this machine's loopback interface, so that is always reached directly.
+    pub fn to<'a>(url: &'a Url, proxies: &Matcher) -> Route<'a> {
+        let proxy = proxies.intercept(url.uri()).filter(|_| !url.is_loopback());
+        Route { url, proxy }
+    }
+
+    /// The proxy, if it receives the request itself. Requests with `https:` pass through a tunnel.
+    fn forwarding_proxy(&self) -> Option<&Intercept> {
+        self.proxy.as_ref().filter(|_| !self.url.is_encrypted())
+    }
+
+    /// The target in the request line (RFC 9112, section 3.2).
+    pub fn request_target(&self) -> String {
+        match self.forwarding_proxy() {
+            Some(_) => self.url.uri().to_string(),
+            None => self.url.path().to_owned(),
+        }
+    }
+
+    /// The value of the request's `Proxy-Authorization` header.
+    pub fn authorization(&self) -> Option<&HeaderValue> {
+        self.forwarding_proxy()?.basic_auth()
+    }
+
+    /// Opens the connection on which the TLS handshake or the request is sent.
+    pub async fn connect(&self) -> Result<TcpStream, String> {
+        let Some(proxy) = &self.proxy else {
+            let stream = TcpStream::connect((self.url.host(), self.url.port())).await;
+            return stream.map_err(|error| error.to_string());
+        };
+        let stream = self.connect_through(proxy).await;
+        stream.map_err(|reason| format!("proxy {}: {reason}", proxy.uri()))
+    }
+
+    async fn connect_through(&self, proxy: &Intercept) -> Result<TcpStream, String> {
+        if proxy.uri().scheme() != Some(&Scheme::HTTP) {
+            let remedy = "name one in HTTPS_PROXY or HTTP_PROXY, or add the host to NO_PROXY";
+            return Err(format!("only http:// proxies are supported; {remedy}"));
+        }
+        if !self.url.is_encrypted() {
+            let stream = HttpConnector::new().oneshot(proxy.uri().clone()).await;
+            return Ok(stream.map_err(|error| with_cause(&error))?.into_inner());
+        }
+        let mut headers = HeaderMap::from_iter([(header::USER_AGENT, crate::USER_AGENT)]);
+        if let Some(credentials) = proxy.basic_auth() {
+            headers.insert(header::PROXY_AUTHORIZATION, credentials.clone());
+        }
+        let tunnel = Tunnel::new(proxy.uri().clone(), HttpConnector::new()).with_headers(headers);
+        let stream = tunnel.oneshot(self.url.uri().clone()).await;
+        Ok(stream.map_err(|error| with_cause(&error))?.into_inner())
+    }
+}
