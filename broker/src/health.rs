@@ -17,6 +17,7 @@ pub use partitions::Partitions;
 
 use crate::cluster::Cluster;
 use crate::metadata::MetadataImage;
+use crate::security::printable;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -24,6 +25,13 @@ use tidelog_replication::{BrokerId, METADATA_GROUP};
 
 /// Partitions that are named in one line.
 const NAMED_MAX: usize = 5;
+
+/// Whether a report may name partitions. Topic names are confidential.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Detail {
+    Names,
+    Counts,
+}
 
 /// What is wrong with one broker, one line each.
 #[derive(Debug, Default)]
@@ -38,6 +46,11 @@ pub struct Health {
 impl Health {
     /// Looks at everything that is known here, and asks nobody.
     pub fn of(cluster: &Cluster) -> Health {
+        Health::with_detail(cluster, Detail::Names)
+    }
+
+    /// As [`Health::of`], with `detail` in the reasons and notes.
+    pub fn with_detail(cluster: &Cluster, detail: Detail) -> Health {
         let image = cluster.metadata.load();
         let mut reasons = without_metadata(cluster);
         if reasons.is_empty() && !*cluster.registered.borrow() {
@@ -58,20 +71,20 @@ impl Health {
             }
         }
         if cluster.opened_index.load(Ordering::Acquire) == 0 {
-            reasons.push(not_open(cluster, &image));
+            reasons.push(not_open(cluster, &image, detail));
         }
         let partitions = Partitions::of(cluster, &image);
         let mut notes: Vec<String> = full_disk(cluster).into_iter().collect();
         let pending = cluster.catch_up.pending(cluster).unwrap_or_default();
         if !pending.is_empty() {
-            let line = format!("replicas are catching up: {}", listed(&pending));
+            let line = format!("replicas are catching up: {}", listed(&pending, detail));
             // On a full disk they cannot, and the remedy may need this broker in service.
             match cluster.node.disk_has_room() {
                 true => reasons.push(line),
                 false => notes.push(line),
             }
         }
-        notes.extend(partitions.notes());
+        notes.extend(partitions.notes(detail));
         Health {
             reasons,
             notes,
@@ -179,19 +192,7 @@ fn troubles(cluster: &Cluster, others: &[BrokerId]) -> Vec<String> {
     others.iter().filter_map(trouble).collect()
 }
 
-/// Some of it is what other brokers say.
-fn printable(text: &str) -> String {
-    let one = |c: char| {
-        if c.is_control() {
-            c.escape_default().to_string()
-        } else {
-            c.to_string()
-        }
-    };
-    text.chars().map(one).collect()
-}
-
-fn not_open(cluster: &Cluster, image: &MetadataImage) -> String {
+fn not_open(cluster: &Cluster, image: &MetadataImage, detail: Detail) -> String {
     let mut closed = Vec::new();
     for topic in image.topics.values() {
         for (index, partition) in topic.partitions.iter().enumerate() {
@@ -206,7 +207,7 @@ fn not_open(cluster: &Cluster, image: &MetadataImage) -> String {
     }
     format!(
         "replicas are not open yet: {}; the log says why one cannot be opened",
-        listed(&closed)
+        listed(&closed, detail)
     )
 }
 
@@ -231,7 +232,10 @@ fn named(brokers: &[BrokerId]) -> String {
 }
 
 /// How many, and the first few of them.
-fn listed(names: &[String]) -> String {
+fn listed(names: &[String], detail: Detail) -> String {
+    if detail == Detail::Counts {
+        return names.len().to_string();
+    }
     let shown = names.len().min(NAMED_MAX);
     let more = if names.len() > shown { ", ..." } else { "" };
     format!("{} ({}{more})", names.len(), names[..shown].join(", "))
@@ -300,10 +304,5 @@ mod tests {
         health.reasons.push("alone".to_owned());
         assert_eq!(health.text(), "not ready\nalone\nnote: the disk\n");
         assert!(health.json().contains(r#""ready":false"#));
-    }
-
-    #[test]
-    fn what_others_say_stays_text() {
-        assert_eq!(printable("a\u{1b}[31m\nb ü"), "a\\u{1b}[31m\\nb ü");
     }
 }

@@ -1,15 +1,16 @@
 //! `/healthz`, `/readyz`, `/metrics`.
 //!
 //! The first two are for everybody who reaches the port, and [`access`] says who may read the last.
-//! [`callers`] come with TLS or without. Other pages come from whoever starts the broker.
+//! [`callers`] come with TLS or without, and [`connection`] serves each within limits. Other pages come from whoever starts the broker.
 
 mod access;
 mod callers;
+mod connection;
 
 use crate::blocking::blocking;
 use crate::broker::Broker;
 use crate::config::HTTP;
-use crate::health::Health;
+use crate::health::{Detail, Health};
 use crate::listeners::listener::Listener;
 use crate::metrics::page;
 use crate::security::Principal;
@@ -20,7 +21,6 @@ use axum::http::{HeaderMap, HeaderName, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 pub use callers::Caller;
-use callers::Callers;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
@@ -40,7 +40,7 @@ pub async fn serve(
     socket: TcpListener,
     broker: Arc<Broker>,
     pages: Router,
-    mut stop: watch::Receiver<bool>,
+    stop: watch::Receiver<bool>,
 ) {
     let config = &broker.cluster.config;
     let access = Access::of(config);
@@ -48,7 +48,11 @@ pub async fn serve(
         tracing::warn!("{warning}");
     }
     let tls = broker.tls.iter().find(|tls| tls.listener == HTTP);
-    let callers = Callers::of(socket, tls.cloned());
+    let port = connection::Port {
+        tls: tls.cloned(),
+        connections_max: config.fixed.http_max_connections,
+        idle_timeout: Duration::from_millis(config.fixed.http_connections_max_idle_ms),
+    };
     let listener = Listener::of(config, HTTP);
     let server = Arc::new(Server {
         broker,
@@ -60,19 +64,36 @@ pub async fn serve(
         .route("/readyz", get(readyz))
         .route("/metrics", get(metrics))
         .with_state(server)
-        .merge(pages)
-        .into_make_service_with_connect_info::<Caller>();
-    let served = axum::serve(callers, routes).with_graceful_shutdown(async move {
-        let _ = stop.wait_for(|s| *s).await;
-    });
-    if let Err(error) = served.await {
-        tracing::error!("HTTP endpoint: {error}");
+        .merge(pages);
+    port.serve(socket, routes, stop).await;
+}
+
+impl Server {
+    /// Checks access to `/metrics`. A wrong password is audited, and reported after a delay.
+    async fn check(&self, caller: &Caller, asked: &HeaderMap) -> Result<(), Denied> {
+        let checked = self.access.check(caller, asked);
+        if let Err(Denied::Password(Some(user))) = &checked {
+            let (who, from) = (Principal::named(user), (caller.address, &self.listener));
+            let reason = Err("wrong user or password for /metrics");
+            self.broker.audit.login(&who, from, "BASIC", reason);
+            tokio::time::sleep(WRONG_PASSWORD_PAUSE).await;
+        }
+        checked
     }
 }
 
-async fn readyz(State(server): State<Arc<Server>>, asked: HeaderMap) -> impl IntoResponse {
+async fn readyz(
+    State(server): State<Arc<Server>>,
+    ConnectInfo(caller): ConnectInfo<Caller>,
+    asked: HeaderMap,
+) -> impl IntoResponse {
+    // Only callers that can read topic names in /metrics get them here.
+    let detail = match server.check(&caller, &asked).await {
+        Ok(()) => Detail::Names,
+        Err(_) => Detail::Counts,
+    };
     // Of thousands of partitions it takes a while.
-    let health = blocking(|| Health::of(&server.broker.cluster));
+    let health = blocking(|| Health::with_detail(&server.broker.cluster, detail));
     tell(&health, &asked)
 }
 
@@ -100,14 +121,7 @@ async fn metrics(
     ConnectInfo(caller): ConnectInfo<Caller>,
     asked: HeaderMap,
 ) -> Response {
-    if let Err(denied) = server.access.check(&caller, &asked) {
-        if let Denied::Password(Some(user)) = &denied {
-            let (who, listener) = (Principal::named(user), &server.listener);
-            let reason = Err("wrong user or password for /metrics");
-            let audit = &server.broker.audit;
-            audit.login(&who, (caller.address, listener), "BASIC", reason);
-            tokio::time::sleep(WRONG_PASSWORD_PAUSE).await;
-        }
+    if let Err(denied) = server.check(&caller, &asked).await {
         return denied.into_response();
     }
     let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";

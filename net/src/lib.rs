@@ -6,18 +6,22 @@
 //! `grpc` is what gRPC needs to run over the same connections. A [`SimulatedNetwork`] takes the
 //! system's place in the simulation of whole brokers (`simulation/`).
 //!
-//! [`tls`] opens encrypted connections, and reads the keystores that takes.
+//! [`tls`] opens encrypted connections, and reads the keystores that takes. A
+//! [`ConnectionLimiter`] bounds the number of a port's connections and their idle time.
 //!
 //! Who may connect, and what is spoken, is decided above. The client (`client/`) does not use this
 //! crate: it has connections of its own, which its users can replace.
 
 mod grpc;
+mod limiter;
 mod network;
 mod pieces;
 mod simulated;
 mod stream;
 pub mod tls;
 
+pub use grpc::LimitedStream;
+pub use limiter::{Activity, Busy, ConnectionLimiter, Slot};
 pub use network::{Listener, Network};
 pub use simulated::{SimulatedListener, SimulatedNetwork, SimulatedStream};
 pub use stream::{ReadHalf, Stream, WriteHalf};

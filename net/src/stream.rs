@@ -1,6 +1,7 @@
 //! One connection, of a peer or a client.
 
 use crate::SimulatedStream;
+use rustix::net::sockopt;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -13,6 +14,9 @@ use tokio_rustls::TlsStream;
 
 /// A word of farewell waits no longer for room in the socket.
 const GOODBYE: Duration = Duration::from_secs(1);
+
+/// See [`Stream::close_when_unresponsive`].
+const UNRESPONSIVE_AFTER: Duration = Duration::from_secs(60);
 
 /// Encrypted, over another one, of which it may read ahead.
 type Encrypted = TlsStream<BufReader<Stream>>;
@@ -54,6 +58,21 @@ impl Stream {
                 (ReadHalf::Tls(from), WriteHalf::Tls(to))
             }
         }
+    }
+
+    /// Makes the kernel close a TCP connection when the other side has vanished, or has accepted no
+    /// data, for a minute. Call it before a TLS handshake.
+    ///
+    /// # Errors
+    /// When the system does not support the socket options.
+    pub fn close_when_unresponsive(&self) -> io::Result<()> {
+        if let Stream::Tcp(socket) = self {
+            sockopt::set_socket_keepalive(socket, true)?;
+            sockopt::set_tcp_keepidle(socket, UNRESPONSIVE_AFTER / 2)?;
+            sockopt::set_tcp_keepintvl(socket, UNRESPONSIVE_AFTER / 6)?;
+            sockopt::set_tcp_user_timeout(socket, UNRESPONSIVE_AFTER.as_millis() as u32)?;
+        }
+        Ok(())
     }
 
     /// Waits for the first byte, which stays to be read; `None` at the end.

@@ -37,7 +37,7 @@ pub use topic::TopicConfig;
 use crate::metadata::image::{DECOMMISSION, MAINTENANCE};
 use check::{broker_setting, nearest, written};
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use table::{BROKER, FixedValues, Kind, Scope, Setting};
 use tidelog_replication::BrokerId;
 use value::Values as _;
@@ -113,6 +113,8 @@ pub struct BrokerConfig {
     values: BTreeMap<&'static str, (Secret, Source)>,
     /// Of single listeners, by their whole names.
     of_listeners: BTreeMap<String, (Secret, Source)>,
+    /// The file that the settings were read from.
+    file: Option<PathBuf>,
     /// Lines of the file's settings.
     lines: BTreeMap<String, usize>,
     /// What became of each line, where the file is Apache Kafka's.
@@ -128,6 +130,7 @@ impl Default for BrokerConfig {
                 .map(|s| (s.name, (s.default.into(), Source::Default)))
                 .collect(),
             of_listeners: BTreeMap::new(),
+            file: None,
             lines: BTreeMap::new(),
             kafkas: Vec::new(),
         }
@@ -147,6 +150,7 @@ impl BrokerConfig {
         let mut config = BrokerConfig::default();
         if let Some(path) = file {
             config.load_file(path)?;
+            config.file = Some(path.to_owned());
         }
         for (variable, value) in environment {
             let name = setting_of_variable(&variable).map(str::to_owned);

@@ -26,6 +26,7 @@ const SETTINGS: &[&str] = &[
     "sasl.oauthbearer.jwks.endpoint.url",
     "sasl.oauthbearer.sub.claim.name",
     "sasl.server.max.receive.size",
+    "ssl.allow.san.changes",
     "ssl.cipher.suites",
     "ssl.client.auth",
     "ssl.enabled.protocols",
@@ -261,7 +262,7 @@ mod tests {
                 "did you mean \"peer.ssl.keystore.location\"?",
             ),
             ("peer.ssl.client.auth=none", "unknown setting"),
-            ("http.max.connections=1", "unknown setting"),
+            ("http.connections.max.reauth.ms=1", "unknown setting"),
         ] {
             let refused = load(&[], &[set]).expect_err(set);
             assert!(refused.contains(expected), "{refused}");

@@ -2,11 +2,12 @@
 
 use super::per_listener::{Effective, HTTP, PEERS};
 use super::table::broker_name;
-use super::{BrokerConfig, ConfigError, Secret, Source, invalid, ports};
+use super::{Address, BrokerConfig, ConfigError, Secret, Source, invalid, ports, setting_of};
 use crate::security::NameRules;
 use std::path::PathBuf;
 use tidelog_net::tls::{StoreKind, Version, cipher_suites};
 
+const ALLOW_SAN_CHANGES: &str = broker_name("ssl.allow.san.changes");
 const CIPHER_SUITES: &str = broker_name("ssl.cipher.suites");
 pub(super) const CLIENT_AUTH: &str = broker_name("ssl.client.auth");
 const PROTOCOLS: &str = broker_name("ssl.enabled.protocols");
@@ -47,6 +48,60 @@ pub struct TlsSettings {
     pub versions: Vec<Version>,
     /// None: all there are.
     pub cipher_suites: Vec<String>,
+    /// Whether a new certificate may lack hosts of the one in use.
+    pub allows_san_changes: bool,
+    /// The hosts by which this port is known to be reached.
+    pub hosts: Vec<String>,
+    /// The broker's configuration file, in which passwords may be changed while the broker runs.
+    pub config_file: Option<PathBuf>,
+}
+
+impl TlsSettings {
+    /// These settings with the passwords that the configuration file has now. A password that it
+    /// lacks may come from the environment or may have been removed, so there is a variant for each
+    /// case. Empty if the file cannot be read. Blocks.
+    pub fn with_current_passwords(&self, listener: &str) -> Vec<TlsSettings> {
+        let mut config = BrokerConfig::default();
+        let path = self.config_file.as_ref().filter(|path| path.is_file());
+        if path.is_none_or(|path| config.load_file(path).is_err()) {
+            return Vec::new();
+        }
+        let variant = |keeps_missing: bool| {
+            let given = |setting| {
+                let password = config.of_listener(listener, setting).value;
+                (!password.is_empty() || !keeps_missing).then(|| Secret::from(password))
+            };
+            let mut settings = self.clone();
+            if let Some(password) = given(KEYSTORE.password) {
+                settings.keystore.password = password;
+            }
+            if let Some(password) = given(KEY_PASSWORD) {
+                settings.key_password = Some(password).filter(|password| !password.is_empty());
+            }
+            if let Some((clients, password)) =
+                settings.clients.as_mut().zip(given(TRUSTSTORE.password))
+            {
+                clients.truststore.password = password;
+            }
+            settings
+        };
+        vec![variant(true), variant(false)]
+    }
+}
+
+/// For a keystore or truststore setting, explains why it cannot be altered through Kafka's admin
+/// API, and how certificates are replaced instead. `None` for other settings.
+pub fn alter_remedy(name: &str) -> Option<String> {
+    let (_, setting) = setting_of(name)?;
+    let stores = ["ssl.key.", "ssl.keystore.", "ssl.truststore."];
+    let is_of_store = stores.iter().any(|store| setting.name.starts_with(store));
+    is_of_store.then(|| {
+        format!(
+            "{name} cannot be altered through the admin API, and no restart is needed: the broker \
+             watches its keystore and truststore files, so replace them in place, and write a new \
+             password into the broker's configuration file"
+        )
+    })
 }
 
 /// What clients have to show.
@@ -142,7 +197,20 @@ impl BrokerConfig {
             clients,
             versions: versions.collect(),
             cipher_suites: self.known_suites(&of(CIPHER_SUITES))?,
+            allows_san_changes: of(ALLOW_SAN_CHANGES).value == "true",
+            hosts: self.hosts_of(listener),
+            config_file: self.file.clone(),
         })
+    }
+
+    /// The HTTP port has no advertised address, so it gets the hosts of all other ports.
+    fn hosts_of(&self, port: &str) -> Vec<String> {
+        let listeners = self.client_listeners().unwrap_or_default().into_iter();
+        let listeners = listeners.map(|listener| (listener.name, listener.advertised));
+        let peers = self.peer_address().parse::<Address>().ok();
+        let all = listeners.chain(peers.map(|address| (PEERS.to_owned(), address)));
+        let own = all.filter(|(name, _)| name == port || port == HTTP);
+        own.map(|(_, address)| address.host).collect()
     }
 
     fn store(&self, listener: &str, names: &StoreNames) -> Result<StoreSettings, ConfigError> {
@@ -320,5 +388,19 @@ mod tests {
             let refused = load(set).map(drop).expect_err("refused");
             assert!(parts.iter().all(|part| refused.contains(part)), "{refused}");
         }
+    }
+
+    #[test]
+    fn altering_a_keystore_is_answered_with_the_way_that_works() {
+        for name in [
+            "listener.name.ssl.ssl.keystore.location",
+            "listener.name.internal.ssl.key.password",
+            "ssl.truststore.location",
+        ] {
+            let remedy = alter_remedy(name).expect(name);
+            assert!(remedy.contains("watches its keystore"), "{remedy}");
+        }
+        assert_eq!(alter_remedy("ssl.client.auth"), None);
+        assert_eq!(alter_remedy("ssl.keystore.nothing"), None);
     }
 }

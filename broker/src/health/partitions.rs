@@ -1,6 +1,6 @@
 //! What partitions lack, by one look at all of them: among tens of thousands another would be felt.
 
-use super::listed;
+use super::{Detail, listed};
 use crate::cluster::Cluster;
 use crate::metadata::MetadataImage;
 use crate::peer_calls::TopicIndex;
@@ -66,14 +66,14 @@ impl Partitions {
     }
 
     /// A line for each kind of trouble.
-    pub fn notes(&self) -> Vec<String> {
+    pub fn notes(&self, detail: Detail) -> Vec<String> {
         let mut notes = Vec::new();
         if !self.leaderless.is_empty() {
-            let leaderless = listed(&self.leaderless);
+            let leaderless = listed(&self.leaderless, detail);
             notes.push(format!("partitions without a leader: {leaderless}"));
         }
         if !self.refusing.is_empty() {
-            let refusing = listed(&self.refusing);
+            let refusing = listed(&self.refusing, detail);
             notes.push(format!(
                 "partitions led here that take no writes, as too few replicas are in sync: {refusing}"
             ));

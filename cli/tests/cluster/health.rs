@@ -1,6 +1,8 @@
 //! `/readyz`, `tidelog health` and `tidelog cluster status`: what they say of a cluster that cannot
 //! serve.
 
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -8,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use tempfile::TempDir;
 use tidelog_tests::broker::{Broker, BrokerId, http_get};
-use tidelog_tests::cluster::binary;
+use tidelog_tests::cluster::{ClusterOptions, binary};
 use tidelog_tests::{Cluster, dev, topics, wait};
 
 use super::RECOVERY_LIMIT;
@@ -128,4 +130,37 @@ async fn a_cluster_that_does_not_form_says_why() -> Result<()> {
         Ok(said.contains("seed.brokers differ").then_some(()))
     })
     .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn readiness_names_topics_only_with_the_password_of_metrics() -> Result<()> {
+    let mut cluster = Cluster::start_with(ClusterOptions {
+        settings: vec![("http.password".to_owned(), "'secret'".to_owned())],
+        ..ClusterOptions::default()
+    })
+    .await?;
+    topics::create(&cluster, "merger", 3, 3).await?;
+    cluster.broker_mut(2).kill()?;
+    cluster.broker_mut(3).kill()?;
+    let get = |header: &str| -> Result<String> {
+        let mut stream = TcpStream::connect(cluster.broker(1).http)?;
+        stream.write_all(format!("GET /readyz HTTP/1.0\r\n{header}\r\n\r\n").as_bytes())?;
+        let mut response = String::new();
+        stream.read_to_string(&mut response)?;
+        Ok(response)
+    };
+    // "metrics:secret" and "metrics:wrong".
+    let (right, wrong) = ("bWV0cmljczpzZWNyZXQ=", "bWV0cmljczp3cm9uZw==");
+    wait::until("partitions in the report", RECOVERY_LIMIT, async || {
+        let response = get(&format!("Authorization: Basic {right}"))?;
+        Ok(response.contains("merger-").then_some(()))
+    })
+    .await?;
+    let wrong = format!("Authorization: Basic {wrong}");
+    for header in ["Accept: text/plain", "Accept: application/json", &wrong] {
+        let response = get(header)?;
+        ensure!(response.contains("partitions"), "{response}");
+        ensure!(!response.contains("merger"), "{response}");
+    }
+    Ok(())
 }

@@ -9,21 +9,31 @@ use crate::ids::BrokerId;
 use futures_util::StreamExt;
 use prost::Message as _;
 use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
-use tidelog_net::{Listener, Stream};
+use tidelog_net::{Activity, Busy, ConnectionLimiter, LimitedStream, Listener, Slot, Stream};
 use tidelog_proto::peer::peer_server::{Peer as PeerService, PeerServer};
 use tidelog_proto::peer::refused::Kind;
 use tidelog_proto::peer::{Envelope, Message, Refused, message::Body};
 use tokio::io::AsyncReadExt;
 use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 /// Connections accepted that gRPC has not taken yet.
 const ACCEPTED_MAX: usize = 16;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// Time from the start of a connection to an accepted hello, including the TLS handshake.
+const HELLO_TIMEOUT: Duration = Duration::from_secs(15);
+/// The port takes this many connections, plus [`CONNECTIONS_PER_PEER`] for each known broker.
+const CONNECTIONS_BASE: usize = 128;
+/// A broker uses two. The others are for connections that it has replaced but that are still open.
+const CONNECTIONS_PER_PEER: usize = 8;
+/// Calls on one gRPC connection. A broker makes one.
+const STREAMS_MAX: u32 = 4;
 
 #[derive(Clone)]
 struct Service {
@@ -62,6 +72,7 @@ pub(crate) async fn serve(
         .initial_stream_window_size(WINDOW_BYTES)
         .initial_connection_window_size(WINDOW_BYTES * 2)
         .max_frame_size(Some(256 * 1024))
+        .max_concurrent_streams(STREAMS_MAX)
         .add_service(
             PeerServer::new(service)
                 .max_decoding_message_size(MESSAGE_BYTES_MAX)
@@ -76,13 +87,14 @@ pub(crate) async fn serve(
     accepting.abort();
 }
 
-/// Accepts connections and tells the two kinds apart by their first byte.
+/// Accepts connections, within the limits.
 async fn accept(
     listener: Listener,
     service: Service,
-    grpc: mpsc::Sender<io::Result<Stream>>,
+    grpc: mpsc::Sender<io::Result<LimitedStream>>,
     mut stop: watch::Receiver<bool>,
 ) {
+    let mut limiter = ConnectionLimiter::new("the limit of peer.listener", HELLO_TIMEOUT);
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
@@ -90,18 +102,11 @@ async fn accept(
         };
         match accepted {
             Ok((stream, from)) => {
-                let (service, grpc) = (service.clone(), grpc.clone());
-                tokio::spawn(async move {
-                    let opened = service.transport.open(stream, from).await;
-                    let Some((first, stream)) = opened else {
-                        return;
-                    };
-                    if first == bulk::MAGIC[0] {
-                        service.serve_bulk(stream).await;
-                    } else {
-                        let _ = grpc.send(Ok(stream)).await;
-                    }
-                });
+                let peers = service.transport.peers().len();
+                let max = CONNECTIONS_BASE + CONNECTIONS_PER_PEER * peers;
+                if let Some(slot) = limiter.admit(from.ip(), max).await {
+                    tokio::spawn(service.clone().route(stream, from, slot, grpc.clone()));
+                }
             }
             Err(error) => {
                 // Most likely out of file descriptors: others may become free.
@@ -113,8 +118,50 @@ async fn accept(
 }
 
 impl Service {
+    /// Tells the two kinds of connections apart by their first byte.
+    async fn route(
+        self,
+        stream: Stream,
+        from: SocketAddr,
+        mut slot: Slot,
+        grpc: mpsc::Sender<io::Result<LimitedStream>>,
+    ) {
+        if let Err(error) = stream.close_when_unresponsive() {
+            tracing::debug!("peer listener: cannot enable TCP keepalive: {error}");
+        }
+        let opened = tokio::select! {
+            biased;
+            opened = self.transport.open(stream, from) => opened,
+            () = slot.expired() => None,
+        };
+        let Some((first, stream)) = opened else {
+            return;
+        };
+        if first != bulk::MAGIC[0] {
+            let _ = grpc.send(Ok(LimitedStream::new(stream, slot))).await;
+            return;
+        }
+        let activity = slot.activity();
+        tokio::select! {
+            biased;
+            () = self.serve_bulk(stream, activity) => {}
+            () = slot.expired() => {}
+        }
+    }
+
+    fn session(&self, outbox: Arc<Outbox>, activity: Activity) -> Session {
+        Session {
+            transport: self.transport.clone(),
+            handler: self.handler.clone(),
+            outbox,
+            from: None,
+            activity,
+            busy: None,
+        }
+    }
+
     /// One bulk connection, until it ends.
-    async fn serve_bulk(mut self, stream: Stream) {
+    async fn serve_bulk(mut self, stream: Stream, activity: Activity) {
         let (from, mut to) = stream.into_split();
         let mut from = bulk::buffered(from);
         let mut magic = [0; bulk::MAGIC.len()];
@@ -123,21 +170,18 @@ impl Service {
             return;
         }
         let outbox = Outbox::new();
-        let mut session = Session {
-            transport: self.transport.clone(),
-            handler: self.handler.clone(),
-            outbox: outbox.clone(),
-            from: None,
-        };
-        let replies = {
+        let mut session = self.session(outbox.clone(), activity);
+        // The set aborts the task, which owns half of the socket, also if this future is dropped.
+        let mut replies = JoinSet::new();
+        {
             let (outbox, transport) = (outbox.clone(), self.transport.clone());
-            tokio::spawn(async move {
+            replies.spawn(async move {
                 if let Err(error) = bulk::send_all(&mut to, &outbox, &transport, |_| {}).await {
                     tracing::debug!("replies to a peer: {error}");
                     outbox.close();
                 }
-            })
-        };
+            });
+        }
         loop {
             let frame = tokio::select! {
                 frame = bulk::read_frame(&mut from) => frame,
@@ -149,7 +193,7 @@ impl Service {
                     if !session.receive_all(envelope) {
                         // The refusal still has to leave.
                         outbox.finish();
-                        let _ = replies.await;
+                        replies.join_next().await;
                         return;
                     }
                 }
@@ -161,7 +205,6 @@ impl Service {
             }
         }
         outbox.close();
-        replies.abort();
     }
 }
 
@@ -174,6 +217,8 @@ impl PeerService for Service {
         &self,
         request: Request<Streaming<Envelope>>,
     ) -> Result<Response<Self::ExchangeStream>, Status> {
+        let activity = request.extensions().get::<Activity>().cloned();
+        let activity = activity.expect("every connection is a LimitedStream");
         let incoming = request.into_inner();
         let outbox = Outbox::new();
         let transport = self.transport.clone();
@@ -181,12 +226,7 @@ impl PeerService for Service {
             transport.count_out(envelope.encoded_len());
             Ok(envelope)
         });
-        let session = Session {
-            transport: self.transport.clone(),
-            handler: self.handler.clone(),
-            outbox,
-            from: None,
-        };
+        let session = self.session(outbox, activity);
         tokio::spawn(session.run(incoming, self.stop.clone()));
         Ok(Response::new(Box::pin(counted)))
     }
@@ -198,6 +238,9 @@ struct Session {
     handler: Arc<dyn Handler>,
     outbox: Arc<Outbox>,
     from: Option<BrokerId>,
+    activity: Activity,
+    /// Exempts the connection from the hello timeout once the hello is accepted.
+    busy: Option<Busy>,
 }
 
 impl Session {
@@ -250,6 +293,7 @@ impl Session {
         let (accepted, reply) = match verdict {
             Ok(id) => {
                 self.from = Some(id);
+                self.busy = Some(self.activity.busy());
                 if let Body::Hello(hello) = &body
                     && !hello.address.is_empty()
                     && self.transport.peer(id).is_none()

@@ -275,8 +275,16 @@ settings! {
     /// a member of a streams group silent for this long is removed
     group_streams_session_timeout_ms: i32 = 45000, COUNT, "group.streams.session.timeout.ms";
 
+    /// an HTTP connection is closed when it has sent no complete request header or body for this
+    /// long; responses in progress, such as the console's live streams, are not limited
+    http_connections_max_idle_ms: u64 = 30000, Kind::Int(100, 86_400_000),
+        "http.connections.max.idle.ms";
+
     /// where /healthz, /readyz and /metrics are served
     http_listener: String = "127.0.0.1:9292", Kind::Listener, "http.listener";
+
+    /// most connections to `http.listener`; at the limit a new one replaces an idle one
+    http_max_connections: usize = 256, COUNT, "http.max.connections";
 
     /// with it /metrics takes a password: [metrics](security.md#metrics)
     http_password: Secret = "", Kind::Secret, "http.password";
@@ -473,6 +481,10 @@ settings! {
     socket_request_max_bytes: usize = 104857600, Kind::Int(1024, 1 << 30),
         "socket.request.max.bytes";
 
+    /// accept a [new certificate](security.md#replacing-certificates) that lacks host names of the
+    /// one in use
+    ssl_allow_san_changes: bool = false, Kind::Bool, "ssl.allow.san.changes";
+
     /// cipher suites of listeners with TLS, by their standard names; none: all there are
     ssl_cipher_suites: String = "", Kind::List, "ssl.cipher.suites";
 
@@ -506,10 +518,10 @@ settings! {
     /// counts, and where none does the client is refused
     ssl_principal_mapping_rules: String = "DEFAULT", Kind::Text, "ssl.principal.mapping.rules";
 
-    /// who may sign clients' certificates, as PEM text in place of a file
+    /// trusted CAs and client certificates as PEM text, in place of a file
     ssl_truststore_certificates: Secret = "", Kind::Secret, "ssl.truststore.certificates";
 
-    /// file with the certificates of those who may sign clients' certificates
+    /// file with the trusted CAs, and with client certificates that are trusted directly
     ssl_truststore_location: String = "", Kind::Text, "ssl.truststore.location";
 
     /// of the file, where it is PKCS12 or JKS

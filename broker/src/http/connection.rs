@@ -1,0 +1,276 @@
+//! Accepts and serves HTTP connections, within limits on their number and their idle time.
+//!
+//! A connection is busy from the last byte of a request to the end of its response, so a live
+//! stream of the console can last for any time. Otherwise it is idle: also during the TLS handshake
+//! and while a request's header or body arrives.
+
+use super::callers::{self, Caller};
+use crate::listeners::tls::Tls;
+use axum::Router;
+use axum::extract::ConnectInfo;
+use hyper::Request;
+use hyper::body::{Body, Frame, Incoming, SizeHint};
+use hyper::server::conn::http1;
+use hyper::service::{Service as _, service_fn};
+use hyper_util::rt::TokioIo;
+use hyper_util::service::TowerToHyperService;
+use std::pin::{Pin, pin};
+use std::sync::{Arc, OnceLock};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+use tidelog_net::{Activity, Busy, ConnectionLimiter, Stream};
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+
+/// After a failed accept. Most likely there are no file descriptors left, and some may become free.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// Bounds the header of a request.
+const BUFFER_BYTES_MAX: usize = 128 * 1024;
+
+/// The settings of the HTTP port.
+pub struct Port {
+    pub tls: Option<Arc<Tls>>,
+    pub connections_max: usize,
+    pub idle_timeout: Duration,
+}
+
+impl Port {
+    /// Serves `routes` until `stop`. Responses in progress are completed.
+    pub async fn serve(self, socket: TcpListener, routes: Router, mut stop: watch::Receiver<bool>) {
+        let mut limiter = ConnectionLimiter::new("http.max.connections", self.idle_timeout);
+        loop {
+            let accepted = tokio::select! {
+                accepted = socket.accept() => accepted,
+                _ = stop.wait_for(|stopped| *stopped) => return,
+            };
+            let (stream, address) = match accepted {
+                Ok((stream, address)) => (Stream::Tcp(stream), address),
+                Err(error) => {
+                    tracing::warn!("http.listener: {error}");
+                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                    continue;
+                }
+            };
+            let Some(mut slot) = limiter.admit(address.ip(), self.connections_max).await else {
+                continue;
+            };
+            if let Err(error) = stream.close_when_unresponsive() {
+                tracing::debug!("http.listener: cannot enable TCP keepalive: {error}");
+            }
+            let (tls, routes, stop) = (self.tls.clone(), routes.clone(), stop.clone());
+            let activity = slot.activity();
+            let served = async move {
+                let (stream, caller) = callers::open(stream, address, tls.as_deref()).await?;
+                serve_requests(stream, caller, routes, activity, stop)
+                    .await
+                    .ok()
+            };
+            tokio::spawn(async move {
+                tokio::select! {
+                    biased;
+                    () = slot.expired() => {}
+                    _ = served => {}
+                }
+            });
+        }
+    }
+}
+
+async fn serve_requests(
+    stream: Stream,
+    caller: Caller,
+    routes: Router,
+    activity: Activity,
+    mut stop: watch::Receiver<bool>,
+) -> hyper::Result<()> {
+    let routes = TowerToHyperService::new(routes);
+    let service = service_fn(move |mut request: Request<Incoming>| {
+        request.extensions_mut().insert(ConnectInfo(caller));
+        // The body gets an idle timeout of its own.
+        drop(activity.busy());
+        let exchange = Arc::new(Exchange {
+            activity: activity.clone(),
+            busy: OnceLock::new(),
+        });
+        let response = routes.call(request.map(|body| exchange.track(body)));
+        async move {
+            let response = response.await;
+            response.map(|response| response.map(|body| exchange.track(body)))
+        }
+    });
+    let connection = http1::Builder::new()
+        .max_buf_size(BUFFER_BYTES_MAX)
+        .serve_connection(TokioIo::new(stream), service);
+    let mut connection = pin!(connection);
+    tokio::select! {
+        result = &mut connection => return result,
+        _ = stop.wait_for(|stopped| *stopped) => connection.as_mut().graceful_shutdown(),
+    }
+    connection.await
+}
+
+/// One request and its response. Both bodies keep it alive.
+struct Exchange {
+    activity: Activity,
+    /// Set when a body is complete.
+    busy: OnceLock<Busy>,
+}
+
+impl Exchange {
+    fn track<B: Body>(self: &Arc<Self>, body: B) -> TrackedBody<B> {
+        if body.is_end_stream() {
+            self.mark_busy();
+        }
+        TrackedBody {
+            body,
+            exchange: self.clone(),
+        }
+    }
+
+    fn mark_busy(&self) {
+        self.busy.get_or_init(|| self.activity.busy());
+    }
+}
+
+struct TrackedBody<B> {
+    body: B,
+    exchange: Arc<Exchange>,
+}
+
+impl<B: Body + Unpin> Body for TrackedBody<B> {
+    type Data = B::Data;
+    type Error = B::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<B::Data>, B::Error>>> {
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        if frame.is_none() || self.body.is_end_stream() {
+            self.exchange.mark_busy();
+        }
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use axum::routing::any;
+    use futures_util::stream;
+    use std::convert::Infallible;
+    use std::net::SocketAddr;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::TcpStream;
+    use tokio::time::timeout;
+
+    const LIMIT: Duration = Duration::from_secs(60);
+    const GET: &str = "GET / HTTP/1.1\r\n\r\n";
+    const POST: &str = "POST / HTTP/1.1\r\ncontent-length: 1\r\n\r\n";
+
+    /// Reads the request's body, and responds with a stream that sends "event" for each notification.
+    struct Server {
+        address: SocketAddr,
+        events: watch::Sender<()>,
+        _stop: watch::Sender<bool>,
+    }
+
+    impl Server {
+        async fn start(connections_max: usize, idle_timeout: Duration) -> Server {
+            let socket = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+            let address = socket.local_addr().expect("bound");
+            let (events, (stop, stopped)) = (watch::Sender::new(()), watch::channel(false));
+            let source = events.clone();
+            let respond = move |_body: String| {
+                let events = stream::unfold(source.subscribe(), |mut events| async move {
+                    events.changed().await.ok()?;
+                    Some((Ok::<_, Infallible>("event"), events))
+                });
+                async move { axum::body::Body::from_stream(events) }
+            };
+            let port = Port {
+                tls: None,
+                connections_max,
+                idle_timeout,
+            };
+            tokio::spawn(port.serve(socket, Router::new().route("/", any(respond)), stopped));
+            Server {
+                address,
+                events,
+                _stop: stop,
+            }
+        }
+
+        async fn send(&self, text: &str) -> TcpStream {
+            let mut stream = TcpStream::connect(self.address).await.expect("connected");
+            stream.write_all(text.as_bytes()).await.expect("written");
+            stream
+        }
+
+        async fn open_stream(&self, request: &str) -> TcpStream {
+            let mut stream = self.send(request).await;
+            read_until(&mut stream, "\r\n\r\n").await;
+            stream
+        }
+    }
+
+    async fn read_until(stream: &mut TcpStream, end: &str) {
+        let mut read = Vec::new();
+        while !read.ends_with(end.as_bytes()) {
+            let byte = timeout(LIMIT, stream.read_u8()).await.expect("in time");
+            read.push(byte.expect("an open connection"));
+        }
+    }
+
+    async fn until_closed(mut stream: TcpStream) {
+        let closed = timeout(LIMIT, stream.read_to_end(&mut Vec::new())).await;
+        closed.expect("closed in time").ok();
+    }
+
+    #[tokio::test]
+    async fn incomplete_requests_time_out_and_streams_do_not() {
+        let server = Server::start(100, Duration::from_secs(2)).await;
+        let streams = [
+            server.open_stream(GET).await,
+            server.open_stream(&format!("{POST}x")).await,
+        ];
+        let mut idle = Vec::new();
+        for text in [
+            "",
+            "GET / HTTP/1.1\r\nhost",
+            POST,
+            "GET /no HTTP/1.1\r\n\r\n",
+        ] {
+            idle.push(server.send(text).await);
+        }
+        for stream in idle {
+            until_closed(stream).await;
+        }
+        server.events.send_replace(());
+        for mut stream in streams {
+            read_until(&mut stream, "event").await;
+        }
+    }
+
+    #[tokio::test]
+    async fn at_the_limit_new_connections_replace_idle_ones_only() {
+        let server = Server::start(2, LIMIT * 10).await;
+        let first = server.open_stream(GET).await;
+        let incomplete = server.send(POST).await;
+        let second = server.open_stream(GET).await;
+        until_closed(incomplete).await;
+        until_closed(server.send("").await).await;
+        server.events.send_replace(());
+        for mut stream in [first, second] {
+            read_until(&mut stream, "event").await;
+        }
+    }
+}
