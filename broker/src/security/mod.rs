@@ -7,6 +7,7 @@
 mod access_control;
 mod audit;
 pub mod bearer;
+mod java_pattern;
 mod name_rules;
 mod principal;
 mod rights;

@@ -1,7 +1,8 @@
 //! How the name in a certificate becomes a user's: Kafka's `ssl.principal.mapping.rules`, with the
 //! same results to the letter, since rules and quotas of users hold them.
 
-use regex::{Captures, Regex};
+use super::java_pattern;
+use fancy_regex::{Captures, Regex};
 use std::sync::Arc;
 
 /// Rules, of which the first that fits counts.
@@ -14,11 +15,19 @@ enum Rule {
     Default,
     Replace {
         /// Fits whole names only.
-        whole: Regex,
-        pattern: Regex,
-        replacement: String,
+        whole: Box<Regex>,
+        pattern: Box<Regex>,
+        replacement: Vec<Part>,
         letters: Letters,
     },
+}
+
+/// A part of a replacement.
+#[derive(Debug)]
+enum Part {
+    Literal(char),
+    /// The text that the group with this number has matched.
+    Group(usize),
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -61,9 +70,11 @@ impl NameRules {
         Ok(NameRules(rules.into()))
     }
 
-    /// The user of that name; `None` where no rule fits.
+    /// The user of that name; `None` where no rule fits. Also `None` if a pattern exceeds the limit
+    /// on backtracking: a later rule could map the name to the wrong user.
     pub fn user(&self, name: &str) -> Option<String> {
-        self.0.iter().find_map(|rule| rule.apply(name))
+        let first = self.0.iter().find_map(|rule| rule.apply(name).transpose());
+        first?.ok()
     }
 }
 
@@ -86,24 +97,22 @@ impl Rule {
             Some(b'U') => (Letters::Capital, &rest[1..]),
             _ => (Letters::AsTheyAre, rest),
         };
-        let read = |pattern: &str| {
-            let read = Regex::new(pattern);
-            read.map_err(|error| {
-                let error = error.to_string();
-                let last = error.lines().last().unwrap_or_default();
-                format!("the pattern \"{pattern}\" cannot be read: {last}")
-            })
-        };
+        let unreadable = |reason| format!("the pattern \"{pattern}\" cannot be read: {reason}");
+        let translated = java_pattern::translate(pattern).map_err(unreadable)?;
+        let compile = |text: &str| Regex::new(text).map_err(|error| unreadable(error.to_string()));
+        let pattern = compile(&translated)?;
+        let parts = parse_replacement(replacement, &pattern);
         let rule = Rule::Replace {
-            pattern: read(pattern)?,
-            whole: read(&format!("\\A(?:{pattern})\\z"))?,
-            replacement: replacement.to_owned(),
+            replacement: parts
+                .map_err(|reason| format!("the replacement \"{replacement}\" {reason}"))?,
+            whole: Box::new(compile(&format!("\\A(?:{translated})\\z"))?),
+            pattern: Box::new(pattern),
             letters,
         };
         Ok((rule, rest))
     }
 
-    fn apply(&self, name: &str) -> Option<String> {
+    fn apply(&self, name: &str) -> fancy_regex::Result<Option<String>> {
         let Rule::Replace {
             whole,
             pattern,
@@ -111,16 +120,17 @@ impl Rule {
             letters,
         } = self
         else {
-            return Some(name.to_owned());
+            return Ok(Some(name.to_owned()));
         };
-        whole.is_match(name).then(|| {
-            let user = replace_all(pattern, name, replacement);
-            match letters {
-                Letters::AsTheyAre => user,
-                Letters::Small => user.to_lowercase(),
-                Letters::Capital => user.to_uppercase(),
-            }
-        })
+        if !whole.is_match(name)? {
+            return Ok(None);
+        }
+        let user = replace_all(pattern, name, replacement)?;
+        Ok(Some(match letters {
+            Letters::AsTheyAre => user,
+            Letters::Small => user.to_lowercase(),
+            Letters::Capital => user.to_uppercase(),
+        }))
     }
 }
 
@@ -136,16 +146,16 @@ fn up_to_slash(text: &str) -> Option<(&str, &str)> {
 }
 
 /// As Java replaces: where a match ends, an empty one may follow.
-fn replace_all(pattern: &Regex, text: &str, replacement: &str) -> String {
+fn replace_all(pattern: &Regex, text: &str, replacement: &[Part]) -> fancy_regex::Result<String> {
     let mut replaced = String::new();
     let (mut copied, mut from) = (0, 0);
-    while let Some(captures) = pattern.captures_at(text, from) {
+    while let Some(captures) = pattern.captures_from_pos(text, from)? {
         let Some(found) = captures.get(0) else { break };
         replaced.push_str(&text[copied..found.start()]);
         expand(replacement, &captures, &mut replaced);
         copied = found.end();
         from = found.end();
-        if found.is_empty() {
+        if found.range().is_empty() {
             match text[from..].chars().next() {
                 Some(next) => from += next.len_utf8(),
                 None => break,
@@ -153,39 +163,63 @@ fn replace_all(pattern: &Regex, text: &str, replacement: &str) -> String {
         }
     }
     replaced.push_str(&text[copied..]);
-    replaced
+    Ok(replaced)
 }
 
-/// `$1` is the first group, a backslash takes the meaning of what follows. A number beyond the
-/// groups ends where it still is one of them, and is text where it never was.
-fn expand(replacement: &str, groups: &Captures<'_>, into: &mut String) {
-    let mut rest = replacement;
-    while let Some(next) = rest.chars().next() {
-        rest = &rest[next.len_utf8()..];
-        match next {
-            '\\' => {
-                if let Some(escaped) = rest.chars().next() {
-                    into.push(escaped);
-                    rest = &rest[escaped.len_utf8()..];
-                }
-            }
-            '$' => {
-                let digits =
-                    rest.len() - rest.trim_start_matches(|c: char| c.is_ascii_digit()).len();
-                let group = |digits: &usize| {
-                    let number: usize = rest[..*digits].parse().ok()?;
-                    (number < groups.len()).then_some((number, *digits))
-                };
-                match (1..=digits).rev().find_map(|digits| group(&digits)) {
-                    Some((number, digits)) => {
-                        into.push_str(groups.get(number).map_or("", |group| group.as_str()));
-                        rest = &rest[digits..];
-                    }
-                    None => into.push('$'),
-                }
-            }
-            other => into.push(other),
+fn expand(replacement: &[Part], groups: &Captures<'_, str>, into: &mut String) {
+    for part in replacement {
+        match part {
+            Part::Literal(c) => into.push(*c),
+            Part::Group(number) => into.extend(groups.get(*number).map(|group| group.as_str())),
         }
+    }
+}
+
+/// `$1` and `${name}` stand for groups, and a backslash makes the next character a literal.
+///
+/// # Errors
+/// Where Kafka fails when it applies the rule. Taking such a reference as text would map all
+/// certificates to one user.
+fn parse_replacement(replacement: &str, pattern: &Regex) -> Result<Vec<Part>, String> {
+    let mut parts = Vec::new();
+    let mut chars = replacement.chars();
+    while let Some(next) = chars.next() {
+        parts.push(match next {
+            '\\' => Part::Literal(chars.next().unwrap_or(next)),
+            '$' => {
+                let (part, rest) = parse_reference(chars.as_str(), pattern)?;
+                chars = rest.chars();
+                part
+            }
+            other => Part::Literal(other),
+        });
+    }
+    Ok(parts)
+}
+
+/// Parses the text after a `$`, and returns what follows the reference.
+fn parse_reference<'a>(text: &'a str, pattern: &Regex) -> Result<(Part, &'a str), String> {
+    if let Some((name, rest)) = text.strip_prefix('{').and_then(|t| t.split_once('}')) {
+        let number = pattern.capture_names().position(|own| own == Some(name));
+        let number = number.ok_or(format!("refers to {name}, but no group has that name"))?;
+        return Ok((Part::Group(number), rest));
+    }
+    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
+    if digits == 0 {
+        return Err("has a $ without a group: write $1, ${name}, or \\$ for the sign".to_owned());
+    }
+    // A reference takes as many digits as still name a group.
+    let group = (1..=digits).rev().find_map(|digits| {
+        let number: usize = text[..digits].parse().ok()?;
+        (number < pattern.captures_len()).then_some((Part::Group(number), &text[digits..]))
+    });
+    match group {
+        Some(group) => Ok(group),
+        None if pattern.captures_len() == 1 => {
+            Err("refers to a group, but the pattern has none".to_owned())
+        }
+        // Kafka takes a number beyond the pattern's groups as text.
+        None => Ok((Part::Literal('$'), text)),
     }
 }
 
@@ -225,17 +259,79 @@ mod tests {
         }
     }
 
+    /// The expected users were printed by `String.matches` and `String.replaceAll` of Java 17.
+    #[test]
+    fn patterns_and_replacements_have_javas_syntax() {
+        for (rule, name, expected) in [
+            (r"^CN=(?<cn>[^,]+),.*$/${cn}", "CN=Ann,O=Acme", Some("Ann")),
+            (
+                r"CN=(?<cn>\w+)(,OU=(?<ou>\w+))?/${ou}-${cn}$1",
+                "CN=Ann",
+                Some("-AnnAnn"),
+            ),
+            (
+                r"CN=(.*),\QO=A.B (EU)\E/$1",
+                "CN=Ann,O=A.B (EU)",
+                Some("Ann"),
+            ),
+            (r"CN=(.*),\QO=A.B\E/$1", "CN=Ann,O=AxB", None),
+            (r"CN=([\Q]^-\E\\Q]+)/$1", "CN=^]-\\Q", Some("^]-\\Q")),
+            (r"CN=(\p{Alnum}+)/$1", "CN=Ann7", Some("Ann7")),
+            (r"CN=(\p{Alnum}+)/$1", "CN=Jürgen", None),
+            (r"CN=(\P{Upper}\p{Punct}+)/$1", "CN=a[`~/@", Some("a[`~/@")),
+            (r"CN=(\p{L}\p{IsLatin}\pL+)/$1", "CN=Jürgen", Some("Jürgen")),
+            (r"CN=([\w-_.]+)/$1", "CN=a-b_c.d", Some("a-b_c.d")),
+            (r"CN=([\w-_.]+)/$1", "CN=a:b", None),
+            (r"CN=([a\-z]+)/$1", "CN=b", None),
+            (r"CN=([+--~~&]+)/$1", "CN=,~&", Some(",~&")),
+            (r"CN=([]a-]+)/$1", "CN=]a-", Some("]a-")),
+            (r"CN=([a-z&&[^aeiou]]+)/$1", "CN=bcd", Some("bcd")),
+            (r"CN=([a-z&&[^aeiou]]+)/$1", "CN=bad", None),
+            (r"CN=([^\W\d]+)/$1", "CN=ann", Some("ann")),
+            (r"CN=(\w+)/$1", "CN=Jürgen", None),
+            (r"(?U)CN=(\w+)/$1", "CN=Jürgen", Some("Jürgen")),
+            (r"CN=(\d+)/$1", "CN=٣", None),
+            (r"CN=a\hb\s\<\0101\x42\u0043/x", "CN=a b <ABC", Some("x")),
+            (r"CN=(?!admin)(.+)/$1", "CN=ann", Some("ann")),
+            (r"CN=(?!admin)(.+)/$1", "CN=admin", None),
+            (
+                r"(?=.*OU=Dev).*(?<=CN=)([^,]++).*/$1",
+                "CN=Ann,OU=Dev",
+                Some("Ann"),
+            ),
+            (r"CN=(?<n>\w{2,3}),O=\k<n>\1/$1", "CN=ab,O=abab", Some("ab")),
+            (r"(?i)cn=([a-k]+)/$1", "CN=KafkA", Some("KafkA")),
+            (r"(?i)cn=kafka/x", "CN=\u{212a}afka", None),
+            (r"(?iu)cn=(ü)/$1", "CN=Ü", Some("Ü")),
+            (r"(?i:cn)=a/x", "CN=A", None),
+            (r"((?i)cn)=a/x", "CN=A", None),
+            (r"(?x) CN = (\w+) # the user/$1", "CN=ann", Some("ann")),
+            (r"CN=(.*)/$1", "CN=a\rb", None),
+            (r"(?s)CN=(.)../$1", "CN=a\rb", Some("a")),
+        ] {
+            let user = user(&format!("RULE:{rule}/"), name);
+            assert_eq!(user.as_deref(), expected, "{rule} for {name}");
+        }
+    }
+
+    #[test]
+    fn a_name_that_exhausts_a_pattern_does_not_reach_later_rules() {
+        let rules = r"RULE:(a|aa)*(?=b)\1c/x/,DEFAULT";
+        assert_eq!(user(rules, "a").as_deref(), Some("a"));
+        assert_eq!(user(rules, &"a".repeat(60)), None);
+    }
+
     #[test]
     fn what_is_no_rule_is_refused() {
         for (rules, reason) in [
             ("default", "is no rule"),
             ("RULE:a/b", "write DEFAULT or RULE:PATTERN/REPLACEMENT/"),
             ("RULE:a/b/LDEFAULT", "put a comma"),
-            (
-                "RULE:(/b/",
-                "the pattern \"(\" cannot be read: error: unclosed group",
-            ),
-            ("RULE:(?=a)/b/", "look-around"),
+            ("RULE:(/b/", "the pattern \"(\" cannot be read"),
+            ("RULE:\\y/b/", "\\y is not supported"),
+            ("RULE:CN=(?<cn>.*)/${name}/", "no group has that name"),
+            ("RULE:CN=(?<cn>.*)/$cn/", "a $ without a group"),
+            ("RULE:CN=.*/$1/", "the pattern has none"),
         ] {
             let said = NameRules::parse(rules).expect_err(rules);
             assert!(said.contains(reason), "{rules}: {said}");
@@ -245,7 +341,7 @@ mod tests {
     proptest! {
         #[test]
         fn any_rules_are_taken_or_refused(
-            rules in "(RULE:|DEFAULT|/|L|,| |\\$1|\\\\|[a-z.*()]){0,12}",
+            rules in "(RULE:|DEFAULT|/|L|,| |\\$1|\\\\|[a-z.*()?\\[\\]{}<>Qü-]){0,12}",
             name in "\\PC{0,9}",
         ) {
             if let Ok(rules) = NameRules::parse(&rules) {
