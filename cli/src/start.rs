@@ -1,5 +1,6 @@
 //! `tidelog start`: one broker in this process.
 
+mod log_fields;
 mod remedy;
 
 use crate::console;
@@ -129,6 +130,7 @@ fn start_logging() {
         Some(filter) => filter,
     };
     let log = tracing_subscriber::fmt()
+        .fmt_fields(log_fields::EscapedFields)
         .with_env_filter(EnvFilter::new(with_modules(filter)))
         .with_ansi(color::on(&std::io::stderr()))
         .with_writer(std::io::stderr)

@@ -7,6 +7,7 @@
 mod access_control;
 mod audit;
 pub mod bearer;
+mod escape;
 mod java_pattern;
 mod name_rules;
 mod principal;
@@ -21,8 +22,9 @@ pub mod tokens;
 
 pub use access_control::{AccessControl, Decision, Reason};
 pub use audit::{Audit, Change, Counts as AuditCounts};
+pub use escape::printable;
 pub use name_rules::NameRules;
-pub use principal::{Principal, printable};
+pub use principal::Principal;
 pub use rights::{CLUSTER, Operation, Resource, Right};
 pub use rule::{ANY, EVERYONE, Pattern, Rule};
 pub use rule_filter::{Patterns, RuleFilter};

@@ -1,5 +1,6 @@
 //! Whom a connection belongs to.
 
+use super::printable;
 use std::fmt;
 use std::sync::Arc;
 
@@ -44,17 +45,4 @@ impl fmt::Display for Principal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&printable(&self.text))
     }
-}
-
-/// Text that somebody else has written, with its control characters as escapes.
-pub fn printable(text: &str) -> String {
-    let mut printable = String::with_capacity(text.len());
-    for c in text.chars() {
-        if c.is_control() {
-            printable.extend(c.escape_default());
-        } else {
-            printable.push(c);
-        }
-    }
-    printable
 }

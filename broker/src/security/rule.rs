@@ -1,6 +1,6 @@
 //! A rule: who may, or may not, do what to what. Kafka calls it an ACL.
 
-use super::principal::{Principal, printable};
+use super::principal::Principal;
 use super::rights::{Operation, Resource};
 use std::fmt;
 use std::net::IpAddr;
@@ -68,9 +68,9 @@ impl fmt::Display for Rule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (may, name) = (
             if self.denies { "may not" } else { "may" },
-            printable(self.pattern.name()),
+            self.pattern.name(),
         );
-        let principal = printable(&self.principal);
+        let principal = &self.principal;
         let (operation, resource) = (self.operation, self.resource);
         write!(f, "{principal} {may} {operation:?} {resource:?} {name}")?;
         if matches!(self.pattern, Pattern::Prefixed(_)) {
@@ -78,7 +78,7 @@ impl fmt::Display for Rule {
         }
         match &*self.host {
             ANY => Ok(()),
-            host => write!(f, " from {}", printable(host)),
+            host => write!(f, " from {host}"),
         }
     }
 }

@@ -95,7 +95,7 @@ impl Door {
 
     /// Says why a caller is refused, once: it tries again several times a second.
     fn tell(&self, from: SocketAddr, reason: &str) {
-        let reason = printable(reason);
+        let reason = truncated(reason);
         let mut told = self.told.lock();
         if told.len() >= TOLD_MAX {
             told.clear();
@@ -235,7 +235,7 @@ async fn call(connector: &Connector, host: &str, stream: Stream) -> Result<Strea
     let read = stream.read_exact(&mut text).await;
     read.map_err(|error| reason(&error))?;
     let text = String::from_utf8_lossy(&text);
-    Err(format!("it refuses this broker: {}", printable(&text)))
+    Err(format!("it refuses this broker: {}", truncated(&text)))
 }
 
 /// Says why, as far as it fits.
@@ -258,17 +258,8 @@ async fn say_last(mut stream: Stream, words: &[u8]) {
     let _ = timeout(HELLO_LIMIT, said).await;
 }
 
-/// The beginning of what somebody else has written, with its control characters as escapes.
-fn printable(text: &str) -> String {
-    let mut printable = String::new();
-    for c in text.chars().take(TOLD_CHARS_MAX) {
-        if c.is_control() {
-            printable.extend(c.escape_default());
-        } else {
-            printable.push(c);
-        }
-    }
-    printable
+fn truncated(text: &str) -> String {
+    text.chars().take(TOLD_CHARS_MAX).collect()
 }
 
 /// The host of `HOST:PORT`, without the brackets of IPv6.
@@ -421,9 +412,8 @@ mod tests {
     }
 
     #[test]
-    fn what_strangers_write_stays_text() {
-        assert_eq!(printable("CN=\u{1b}[2Jü\n"), "CN=\\u{1b}[2Jü\\n");
-        assert_eq!(printable(&"x".repeat(70_000)).len(), TOLD_CHARS_MAX);
+    fn long_reasons_are_truncated() {
+        assert_eq!(truncated(&"x".repeat(70_000)).len(), TOLD_CHARS_MAX);
     }
 
     #[test]

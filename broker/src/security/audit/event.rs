@@ -1,5 +1,6 @@
 //! What the audit log says of one event.
 
+use crate::security::escape::needs_escape;
 use crate::security::{Decision, Reason};
 use serde::Serialize;
 use std::net::IpAddr;
@@ -118,7 +119,7 @@ fn json(line: &impl Serialize) -> String {
     let text = serde_json::to_string(line).unwrap_or_default();
     let mut safe = String::with_capacity(text.len() + 1);
     for c in text.chars() {
-        if c.is_control() {
+        if needs_escape(c) {
             safe += &format!("\\u{:04x}", u32::from(c));
         } else {
             safe.push(c);
@@ -166,7 +167,7 @@ mod tests {
 
     #[test]
     fn a_line_is_json_whatever_clients_write() {
-        let name = "a\n\u{1b}[2J\u{9b}\"}".to_owned() + &"ü".repeat(TEXT_MAX);
+        let name = "a\n\u{1b}[2J\u{9b}\u{2028}\"}".to_owned() + &"ü".repeat(TEXT_MAX);
         let event = Event {
             event: Kind::Access,
             result: Outcome::Denied,
@@ -184,7 +185,7 @@ mod tests {
         let line = event.line(1_700_000_000_007, 3);
         assert!(line.starts_with("{\"time\":\"2023-11-14T22:13:20.007Z\",\"event\":\"access\""));
         let text = line.strip_suffix('\n').expect("a whole line");
-        assert!(!text.chars().any(char::is_control));
+        assert!(!text.chars().any(needs_escape));
         let read: serde_json::Value = serde_json::from_str(text).expect("JSON");
         let kept = read["name"].as_str().expect("a name");
         assert!(kept.len() <= TEXT_MAX + 3 && name.starts_with(kept.trim_end_matches('…')));

@@ -3,8 +3,10 @@
 //!
 //! Events wait in a [`queue`], and a thread writes them. Where it cannot, events are lost and
 //! counted, and clients notice nothing, unless `audit.log.required` says that nothing may happen
-//! that is not written down.
+//! that is not written down. In that case a request that produces events faster than the thread
+//! writes them waits for it. One client's [`denials`] are summarized beyond a limit.
 
+mod denials;
 mod event;
 mod file;
 mod queue;
@@ -12,13 +14,15 @@ mod queue;
 use super::access_control::Decision;
 use super::principal::Principal;
 use super::rights::Right;
+use crate::blocking::blocking;
 use crate::clock::now_ms;
 use crate::config::BrokerConfig;
 use crate::listeners::listener::Listener;
 use crate::listeners::session::Session;
+use denials::DenialBudgets;
 use event::{Event, Kind, Outcome, lost_line, reason, short, short_asked};
 use file::LogFile;
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use queue::{Noted, Queue};
 use std::collections::VecDeque;
 use std::hash::{BuildHasher as _, RandomState};
@@ -32,8 +36,11 @@ use std::time::{Duration, Instant};
 /// Memory of events that wait.
 const QUEUE_BYTES: usize = 4 << 20;
 const PAUSE: Duration = Duration::from_secs(1);
+/// A writer that takes no events for this long counts as stalled.
+const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often the broker's log says that the audit log cannot be written.
 const COMPLAIN_EVERY: Duration = Duration::from_secs(60);
+const NAMES_OMITTED: &str = "too many different denials of this client; names are omitted";
 
 pub struct Audit {
     /// Whether anything but logins by password or token is noted.
@@ -61,6 +68,11 @@ struct Shared {
 
 struct State {
     queue: Queue,
+    denials: DenialBudgets,
+    /// How often the writer has emptied the queue.
+    takes: u64,
+    /// The last write failed or does not return, so waiting for the writer is pointless.
+    is_stalled: bool,
     is_running: bool,
     is_closing: bool,
 }
@@ -121,6 +133,9 @@ impl Audit {
         let room = if is_required { 2 } else { 1 };
         let state = State {
             queue: Queue::new(room * max_bytes),
+            denials: DenialBudgets::default(),
+            takes: 0,
+            is_stalled: false,
             is_running: false,
             is_closing: false,
         };
@@ -159,7 +174,7 @@ impl Audit {
         let what = (api, right, name, decision.is_allowed);
         let who = (principal.as_text(), address, listener);
         let key = self.keys.hash_one((Kind::Access, who, what));
-        self.note(Some(key), || Event {
+        let event = |name: Option<&str>, reason: String| Event {
             event: Kind::Access,
             result: match decision.is_allowed {
                 true => Outcome::Allowed,
@@ -168,9 +183,22 @@ impl Audit {
             api: Some(api.to_owned()),
             operation: Some(format!("{:?}", right.operation)),
             resource: Some(format!("{:?}", right.resource)),
-            name: Some(short(name)),
-            reason: Some(reason(decision)),
+            name: name.map(short),
+            reason: Some(reason),
             ..by(principal, session.peer, &session.listener)
+        };
+        self.enqueue(|state, now_ms| {
+            let client = || self.keys.hash_one((principal.as_text(), address));
+            let is_named = decision.is_allowed
+                || state.queue.is_recent(key)
+                || state.denials.take(client(), now_ms);
+            if is_named {
+                let named = || event(Some(name), reason(decision));
+                return state.queue.note(Some(key), now_ms, named);
+            }
+            let key = self.keys.hash_one((Kind::Access, who, api, right));
+            let summary = || event(None, NAMES_OMITTED.to_owned());
+            state.queue.note_summary(key, now_ms, summary)
         });
     }
 
@@ -259,9 +287,14 @@ impl Audit {
     }
 
     fn note(&self, key: Option<u64>, event: impl FnOnce() -> Event) {
+        self.enqueue(|state, now_ms| state.queue.note(key, now_ms, event));
+    }
+
+    /// Calls `add` with the current time to queue one event. It returns whether there was room.
+    fn enqueue(&self, add: impl FnOnce(&mut State, i64) -> bool) {
         let shared = &self.shared;
-        let mut state = shared.state.lock();
-        let has_room = !state.is_closing && state.queue.note(key, now_ms(), event);
+        let mut state = shared.lock_with_room();
+        let has_room = !state.is_closing && add(&mut state, now_ms());
         if !has_room {
             shared.lost.fetch_add(1, Ordering::Relaxed);
             return;
@@ -306,6 +339,28 @@ fn by(principal: &Principal, peer: SocketAddr, listener: &Listener) -> Event {
 }
 
 impl Shared {
+    /// Locks the state. If the log is required and the queue is half full, first waits for the
+    /// writer: on a sound disk a burst then slows its client down, and no request is refused.
+    fn lock_with_room(&self) -> MutexGuard<'_, State> {
+        let state = self.state.lock();
+        let can_wait = |state: &State| state.is_running && !state.is_stalled && !state.is_closing;
+        if !self.is_required || state.queue.bytes() < self.max_bytes / 2 || !can_wait(&state) {
+            return state;
+        }
+        let takes = state.takes;
+        drop(state);
+        blocking(|| {
+            let deadline = Instant::now() + STALL_TIMEOUT;
+            let mut state = self.state.lock();
+            while state.takes == takes && can_wait(&state) {
+                if self.changed.wait_until(&mut state, deadline).timed_out() {
+                    state.is_stalled = state.takes == takes;
+                }
+            }
+        });
+        self.state.lock()
+    }
+
     /// Sees whether requests have to be refused.
     fn judge(&self, state: &State) {
         let is_stuck = self.is_required && state.queue.bytes() >= self.max_bytes;
@@ -335,6 +390,8 @@ impl Shared {
                 }
                 Ok(()) => {}
                 Err(error) => {
+                    self.state.lock().is_stalled = true;
+                    self.changed.notify_all();
                     if complained.is_none_or(|at: Instant| at.elapsed() > COMPLAIN_EVERY) {
                         complained = Some(Instant::now());
                         self.complain(&error);
@@ -376,6 +433,9 @@ impl Shared {
             }
         }
         let noted = state.queue.take();
+        state.takes += 1;
+        state.is_stalled = false;
+        self.changed.notify_all();
         self.judge(&state);
         let is_last = state.is_closing;
         drop(state);

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 /// How long an event speaks for those like it.
-const WINDOW_MS: i64 = 10_000;
+pub const WINDOW_MS: i64 = 10_000;
 /// How often what is counted is looked through.
 const LOOK_EVERY_MS: i64 = 1_000;
 /// Different events that are looked out for at a time. Others are kept each.
@@ -60,6 +60,27 @@ impl Queue {
     /// Takes an event. Those with the same `key`, if they have one, are the same. Returns whether
     /// there was room.
     pub fn note(&mut self, key: Option<u64>, now_ms: i64, event: impl FnOnce() -> Event) -> bool {
+        self.note_within(RECENT_MAX, key, now_ms, event)
+    }
+
+    /// As [`Queue::note`], for an event that stands for many. Its repetitions are counted even when
+    /// other events have used up the capacity for that.
+    pub fn note_summary(&mut self, key: u64, now_ms: i64, event: impl FnOnce() -> Event) -> bool {
+        self.note_within(2 * RECENT_MAX, Some(key), now_ms, event)
+    }
+
+    /// Whether an event with this key would only be counted.
+    pub fn is_recent(&self, key: u64) -> bool {
+        self.recent.contains_key(&key)
+    }
+
+    fn note_within(
+        &mut self,
+        recent_max: usize,
+        key: Option<u64>,
+        now_ms: i64,
+        event: impl FnOnce() -> Event,
+    ) -> bool {
         if let Some(recent) = key.and_then(|key| self.recent.get_mut(&key)) {
             recent.repeated += 1;
             recent.last_ms = now_ms;
@@ -70,7 +91,7 @@ impl Queue {
         }
         let event = Arc::new(event());
         self.push(now_ms, 0, event.clone());
-        if let Some(key) = key.filter(|_| self.recent.len() < RECENT_MAX) {
+        if let Some(key) = key.filter(|_| self.recent.len() < recent_max) {
             let recent = Recent {
                 event,
                 told_ms: now_ms,

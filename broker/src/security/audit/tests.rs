@@ -127,3 +127,50 @@ fn permissions_are_noted_only_if_asked_for() {
         }
     }
 }
+
+/// Reports one decision for each of `count` topics, as one Metadata request does.
+fn decide(audit: &Audit, user: &str, count: u64, is_allowed: bool) {
+    let listener = Arc::new(Listener::of(&BrokerConfig::default(), "IN"));
+    let session = Session::new(Principal::named(user), ([127, 0, 0, 1], 5).into(), listener);
+    let right = Right {
+        operation: Operation::Describe,
+        resource: Resource::Topic,
+    };
+    let reason = Reason::NoRules;
+    let decision = Decision { is_allowed, reason };
+    for number in 0..count {
+        let topic = format!("topic-{number}");
+        audit.decided(&session, "Metadata", (right, &topic), &decision);
+        assert_eq!(audit.refusal(), None);
+    }
+}
+
+#[test]
+fn a_flood_of_denials_is_summarized_and_hides_no_other_client() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = folder.path().join("audit");
+    let audit = Audit::new(Some(path.clone()), true, (QUEUE_BYTES, PAUSE));
+    decide(&audit, "mallory", 200_000, false);
+    decide(&audit, "ann", 1, false);
+    audit.close(LIMIT);
+    assert_eq!(audit.counts().lost, 0);
+    let text = fs::read_to_string(&path).expect("there");
+    let parse = |line| serde_json::from_str(line).expect("JSON");
+    let lines: Vec<serde_json::Value> = text.lines().map(parse).collect();
+    assert!(lines.len() < 50_000, "{} lines", lines.len());
+    let events = lines.iter().map(|l| l["repeated"].as_u64().unwrap_or(1));
+    assert_eq!(events.sum::<u64>(), 200_001);
+    let is_anns = |l: &serde_json::Value| l["principal"] == "User:ann" && l["name"] == "topic-0";
+    assert!(lines.iter().any(is_anns));
+}
+
+#[test]
+fn a_required_log_slows_a_burst_down_and_loses_nothing() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let mut audit = audit(&folder.path().join("audit"), true);
+    audit.notes_allowed = true;
+    decide(&audit, "ann", 2_000, true);
+    audit.close(LIMIT);
+    let (written, lost) = (2_000, 0);
+    assert_eq!(audit.counts(), Counts { written, lost });
+}

@@ -2,7 +2,6 @@
 
 use super::Proven;
 use crate::config::bearer::ClaimSettings;
-use crate::security::printable;
 use serde_json::{Map, Value};
 
 /// A session whose token is over by this broker's clock, and by that of its issuer perhaps not.
@@ -33,7 +32,7 @@ pub fn check(
     // Kafka takes blanks and control characters from both ends, too.
     let user = subject.unwrap_or_default().trim_matches(|c| c <= ' ');
     if user.is_empty() {
-        return Err(format!("it names no user ({})", printable(&wanted.subject)));
+        return Err(format!("it names no user ({})", wanted.subject));
     }
     Ok(Proven {
         user: user.to_owned(),
@@ -59,12 +58,9 @@ fn check_issuer(issuer: Option<&Value>, wanted: Option<&str>) -> Result<(), Stri
     };
     match issuer.and_then(Value::as_str) {
         Some(issuer) if issuer == wanted => Ok(()),
-        Some(issuer) => {
-            let issuer = printable(issuer);
-            Err(format!(
-                "it is by {issuer:?}, not by {wanted:?} (sasl.oauthbearer.expected.issuer)"
-            ))
-        }
+        Some(issuer) => Err(format!(
+            "it is by {issuer:?}, not by {wanted:?} (sasl.oauthbearer.expected.issuer)"
+        )),
         None => Err("it does not say by whom it is (iss)".to_owned()),
     }
 }
@@ -81,7 +77,7 @@ fn check_audience(audience: Option<&Value>, wanted: &[String]) -> Result<(), Str
     if wanted.iter().any(|wanted| named.contains(&&**wanted)) {
         return Ok(());
     }
-    let shown = printable(&named.join(", "));
+    let shown = named.join(", ");
     match (audience.is_some(), wanted) {
         (false, []) => Ok(()),
         (true, []) => Err(format!("it is for {shown:?}: set {SETTING} to that")),
