@@ -3,13 +3,15 @@
 use crate::metadata::access::users::{Credential, ScramHash};
 use ring::{digest, hmac, pbkdf2};
 use std::num::NonZeroU32;
+use subtle::ConstantTimeEq as _;
 use uuid::Uuid;
 
 /// Fewer would make it cheap to try passwords on a stolen credential (RFC 7677); more only make
 /// logins slow, which Kafka forbids as well.
 pub const ITERATIONS: std::ops::RangeInclusive<u32> = 4096..=16384;
-/// Of passwords that this broker makes a credential of.
-const OWN_ITERATIONS: u32 = 8192;
+/// For credentials that the broker creates. Clients see the iterations and the salt before they
+/// authenticate, so both are the same kind as those of `tidelog user add`.
+pub const OWN_ITERATIONS: u32 = 4096;
 
 struct Algorithms {
     digest: &'static digest::Algorithm,
@@ -62,7 +64,7 @@ pub fn of_salted(salted: &[u8], salt: Vec<u8>, iterations: u32, hash: ScramHash)
 
 /// A new credential. Takes milliseconds of work.
 pub fn of_password(password: &str, hash: ScramHash) -> Credential {
-    let salt = [Uuid::new_v4().into_bytes(), Uuid::new_v4().into_bytes()].concat();
+    let salt = Uuid::new_v4().into_bytes().to_vec();
     let salted = salted(password.as_bytes(), &salt, OWN_ITERATIONS, hash);
     of_salted(&salted, salt, OWN_ITERATIONS, hash)
 }
@@ -85,7 +87,5 @@ pub fn salted(password: &[u8], salt: &[u8], iterations: u32, hash: ScramHash) ->
 
 /// Compares in a time that does not tell where the first difference is.
 pub fn is_same(one: &[u8], other: &[u8]) -> bool {
-    let pairs = one.iter().zip(other);
-    let difference = pairs.fold(0, |all, (a, b)| std::hint::black_box(all | (a ^ b)));
-    one.len() == other.len() && difference == 0
+    one.ct_eq(other).into()
 }

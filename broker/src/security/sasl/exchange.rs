@@ -154,12 +154,11 @@ impl Exchange {
                 (credential.clone(), owner)
             })
         };
+        // Computed for real users too, so that the response takes as long.
+        let decoy = known.passwords.decoy(users, &first.user, hash);
         let (credential, owner) = match found {
             Some((credential, owner)) => (credential, Some(owner)),
-            None => {
-                let decoy = known.passwords.decoy(users, &first.user, hash);
-                (decoy, None)
-            }
+            None => (decoy, None),
         };
         let user = first.user.clone();
         let nonce = Uuid::new_v4().simple().to_string();

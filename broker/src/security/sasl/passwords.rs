@@ -1,6 +1,7 @@
 //! Checks passwords that clients send as they are.
 
-use super::{credential, decoy};
+use super::credential;
+use super::decoy::Decoys;
 use crate::metadata::access::users::{Credential, ScramHash, User};
 use parking_lot::Mutex;
 use ring::hmac;
@@ -25,6 +26,8 @@ const REMEMBERED_MAX: usize = 4096;
 pub struct Passwords {
     secret: [u8; 32],
     key: hmac::Key,
+    /// For the latest version of the users.
+    decoys: Mutex<Option<Arc<Decoys>>>,
     /// By user, one each.
     right: Mutex<HashMap<String, hmac::Tag>>,
     /// The latest, of all users, whether they exist or not.
@@ -43,6 +46,7 @@ impl Default for Passwords {
         Passwords {
             secret,
             key: hmac::Key::new(hmac::HMAC_SHA256, &secret),
+            decoys: Mutex::default(),
             right: Mutex::default(),
             wrong: Mutex::default(),
             workers: Semaphore::new(available_parallelism().map_or(1, NonZeroUsize::get)),
@@ -109,8 +113,19 @@ impl Passwords {
     }
 
     /// What a user who does not exist is asked for.
-    pub fn decoy(&self, users: &BTreeMap<String, User>, user: &str, hash: ScramHash) -> Credential {
-        decoy::credential(users, &self.secret, (user, hash))
+    pub fn decoy(
+        &self,
+        users: &Arc<BTreeMap<String, User>>,
+        user: &str,
+        hash: ScramHash,
+    ) -> Credential {
+        let decoys = {
+            let mut cached = self.decoys.lock();
+            cached.take_if(|decoys| !decoys.are_for(users));
+            let new = || Arc::new(Decoys::new(users.clone(), &self.secret));
+            cached.get_or_insert_with(new).clone()
+        };
+        decoys.credential(user, hash)
     }
 
     /// Whether a password was right the last time, if there was one.

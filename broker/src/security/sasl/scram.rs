@@ -14,6 +14,8 @@ pub struct First {
     /// Whether `user` is a token's id.
     pub by_token: bool,
     nonce: String,
+    /// The GS2 header, which the client repeats in its final message.
+    header: String,
     /// The message without its head, which both sides sign.
     bare: String,
 }
@@ -23,6 +25,8 @@ pub struct First {
 pub struct Challenge {
     hash: ScramHash,
     credential: Credential,
+    /// The GS2 header of the first message, in base64.
+    binding: String,
     /// Both nonces.
     nonce: String,
     /// The first messages of both sides, as they are signed.
@@ -65,6 +69,7 @@ impl First {
             user,
             by_token: fields.any(is_token),
             nonce: nonce.to_owned(),
+            header: text[..text.len() - bare.len()].to_owned(),
             bare: bare.to_owned(),
         })
     }
@@ -83,6 +88,7 @@ impl First {
         let challenge = Challenge {
             hash,
             credential,
+            binding: BASE64.encode(&self.header),
             said: format!("{},{question}", self.bare),
             nonce,
         };
@@ -100,12 +106,15 @@ impl Challenge {
         let text = std::str::from_utf8(message).map_err(|_| "the message is no text")?;
         let (signed, proof) = text.rsplit_once(",p=").ok_or("there is no proof")?;
         let mut fields = signed.split(',');
-        // There is no channel to be bound to, so that the first field says nothing.
-        let is_bound = fields.next().is_some_and(|field| field.starts_with("c="));
+        // The proof covers the header only through this field (RFC 5802, sections 5.1 and 6).
+        let binding = fields.next().and_then(|field| field.strip_prefix("c="));
+        if binding != Some(&self.binding) {
+            return Err("the channel binding differs from the first message's header".to_owned());
+        }
         // Many a librdkafka has its own nonce once more in front of both, which Kafka accepts. What
         // counts is that ours is signed.
         let nonce = fields.next().and_then(|field| field.strip_prefix("r="));
-        if !is_bound || !nonce.is_some_and(|nonce| nonce.ends_with(&self.nonce)) {
+        if !nonce.is_some_and(|nonce| nonce.ends_with(&self.nonce)) {
             return Err("the answer is not to what was asked".to_owned());
         }
         let proof = BASE64

@@ -1,7 +1,7 @@
 use super::scram::First;
 use super::*;
 use crate::metadata::MetadataImage;
-use crate::metadata::access::users::{Credential, User};
+use crate::metadata::access::users::User;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use proptest::collection::vec;
@@ -225,21 +225,29 @@ fn a_password_that_was_changed_is_not_remembered() {
     });
 }
 
-/// Salts of Kafka's tools are small letters and digits.
 #[test]
-fn decoys_look_like_the_others() {
-    let model = Credential {
-        salt: b"1k8m3z0a9x7w".to_vec(),
-        iterations: 4097,
-        ..credential::of_password("pencil", ScramHash::Sha512)
-    };
-    let users =
-        |model| BTreeMap::from([("ann".to_owned(), User::from([(ScramHash::Sha512, model)]))]);
-    let decoy = |name| decoy::credential(&users(model.clone()), b"", (name, ScramHash::Sha512));
-    let bobs = decoy("bob");
-    assert_eq!((bobs.iterations, bobs.salt.len()), (4097, 12));
-    assert!(bobs.salt.iter().all(u8::is_ascii_alphanumeric));
-    assert_ne!(bobs.salt, decoy("eve").salt);
+fn the_final_message_must_repeat_the_header() {
+    let hash = ScramHash::Sha256;
+    let kept = &IMAGE.access.users["ann"][&hash];
+    // `proof` always sends `c=biws`, which stands for `n,,`.
+    for (header, is_accepted) in [("n,,", true), ("y,,", false), ("n,a=ann,", false)] {
+        let bare = "n=ann,r=abc";
+        let first = First::read(format!("{header}{bare}").as_bytes()).expect("a message");
+        let (challenge, question) = first.challenge(kept.clone(), hash, "def");
+        let last = proof((hash, ""), "pencil", bare, &question);
+        assert_eq!(
+            challenge.answer(last.as_bytes()).is_ok(),
+            is_accepted,
+            "{header}"
+        );
+    }
+    let first = First::read(b"y,a=ann,n=ann,r=abc").expect("a message");
+    let (challenge, _) = first.challenge(kept.clone(), hash, "def");
+    let last = format!("c={},r=abcdef,p=", BASE64.encode("y,a=ann,"));
+    assert_eq!(
+        challenge.answer(last.as_bytes()),
+        Err("wrong password".to_owned())
+    );
 }
 
 #[test]
