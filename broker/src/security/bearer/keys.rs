@@ -2,7 +2,7 @@
 
 use super::token::Token;
 use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64URL;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::signature::{
     self, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm,
 };
@@ -14,8 +14,11 @@ use std::ops::RangeInclusive;
 /// Shorter ones are not safe, and longer ones take long.
 const RSA_BYTES: RangeInclusive<usize> = 256..=1024;
 
+/// Describes a [`KeySet`] that is empty.
+pub const NO_KEYS: &str =
+    "the JWKS has no signing key of type RSA (2048 to 8192 bits), P-256, P-384 or Ed25519";
+
 /// The keys of one issuer.
-#[derive(Default)]
 pub struct KeySet(Vec<Key>);
 
 struct Key {
@@ -85,10 +88,10 @@ struct Published {
 }
 
 impl KeySet {
-    /// Reads a JWKS. Keys that are for other things are left out.
+    /// Reads a JWKS. Keys that cannot verify a token are left out, so the result may be empty.
     ///
     /// # Errors
-    /// When there is none that could check a token.
+    /// When the text is not a JWKS.
     pub fn read(text: &[u8]) -> Result<KeySet, String> {
         #[derive(Deserialize)]
         struct Set {
@@ -97,18 +100,11 @@ impl KeySet {
         let text = tidelog_text::decode(text).map_err(|error| error.to_string())?;
         let set: Result<Set, _> = serde_json::from_str(&text);
         let set = set.map_err(|_| r#"it is no JWKS, which begins with {"keys": ["#.to_owned())?;
-        let count = set.keys.len();
         let keys = set.keys.into_iter().filter_map(|key| {
             let published: Published = serde_json::from_value(key).ok()?;
             published.key()
         });
-        match KeySet(keys.collect()) {
-            KeySet(keys) if keys.is_empty() => Err(format!(
-                "none of its {count} keys checks signatures by RSA of 2048 to 8192 bits, P-256, \
-                 P-384 or Ed25519"
-            )),
-            keys => Ok(keys),
-        }
+        Ok(KeySet(keys.collect()))
     }
 
     pub fn is_empty(&self) -> bool {
@@ -122,7 +118,6 @@ impl KeySet {
     pub fn verify(&self, token: &Token<'_>) -> Result<(), Unproven> {
         let (algorithm, id) = (&*token.header.alg, token.header.kid.as_deref());
         let Some(check) = check_of(algorithm) else {
-            let algorithm = crate::security::printable(algorithm);
             return Err(Unproven::Wrong(format!(
                 "it is signed by {algorithm:?}, and not by RS256 to 512, PS256 to 512, ES256, \
                  ES384 or EdDSA"
@@ -174,9 +169,7 @@ impl Published {
             },
             ("EC", Some("P-256")) => Public::Curve(Curve::P256, point(&self.x?, &self.y?, 32)?),
             ("EC", Some("P-384")) => Public::Curve(Curve::P384, point(&self.x?, &self.y?, 48)?),
-            ("OKP", Some("Ed25519")) => {
-                Public::Curve(Curve::Ed25519, BASE64URL.decode(self.x?).ok()?)
-            }
+            ("OKP", Some("Ed25519")) => Public::Curve(Curve::Ed25519, decode(&self.x?)?),
             _ => return None,
         };
         Some(Key {
@@ -187,9 +180,19 @@ impl Published {
     }
 }
 
+/// RFC 7518 requires base64url without padding. Some issuers add padding or use the standard
+/// alphabet, and Kafka accepts both.
+fn decode(text: &str) -> Option<Vec<u8>> {
+    let text = text
+        .trim_end_matches('=')
+        .replace('+', "-")
+        .replace('/', "_");
+    URL_SAFE_NO_PAD.decode(text).ok()
+}
+
 /// Without the zeros that some issuers begin with, and ring refuses.
 fn number(text: &str) -> Option<Vec<u8>> {
-    let bytes = BASE64URL.decode(text).ok()?;
+    let bytes = decode(text)?;
     let first = bytes.iter().position(|byte| *byte != 0)?;
     Some(bytes[first..].to_vec())
 }

@@ -1,6 +1,7 @@
-//! Keeps the keys of an issuer up to date. When they cannot be read, those of before stay.
+//! Keeps the keys of an issuer up to date. When they cannot be read, the previous ones stay in
+//! use. A valid JWKS always replaces them, even if it is empty: that is how an issuer revokes keys.
 
-use super::keys::{KeySet, Unproven};
+use super::keys::{KeySet, NO_KEYS, Unproven};
 use super::token::Token;
 use crate::config::bearer::{KeyPlace, KeySettings};
 use std::path::Path;
@@ -30,8 +31,8 @@ pub struct Source {
 
 #[derive(Debug, Clone, Default)]
 struct Seen {
-    /// The last good ones.
-    keys: Arc<KeySet>,
+    /// The last ones that could be read; `None` until then.
+    keys: Option<Arc<KeySet>>,
     /// Why the last look brought none.
     failure: Option<String>,
     /// Looks so far, and those that are over.
@@ -61,15 +62,19 @@ impl Source {
         let keys = match &settings.place {
             KeyPlace::File(path) => {
                 let text = std::fs::read(path).map_err(|error| error.to_string())?;
-                KeySet::read(&text)?
+                let keys = KeySet::read(&text)?;
+                if keys.is_empty() {
+                    return Err(NO_KEYS.to_owned());
+                }
+                Some(Arc::new(keys))
             }
             KeyPlace::Server { url, .. } => {
                 check(url).map_err(|error| error.to_string())?;
-                KeySet::default()
+                None
             }
         };
         let (sender, seen) = watch::channel(Seen {
-            keys: Arc::new(keys),
+            keys,
             ..Seen::default()
         });
         let wanted = Arc::new(Notify::new());
@@ -96,9 +101,12 @@ impl Source {
         let mut seen = self.seen.clone();
         // Before there are keys nobody can say whether a token is good. A client that is refused
         // gives up for good, and one that has waited in vain comes back.
-        let _ = seen.wait_for(|seen| !seen.keys.is_empty()).await;
+        let _ = seen.wait_for(|seen| seen.keys.is_some()).await;
+        let verify = |keys: Option<Arc<KeySet>>| {
+            keys.map_or(Err(Unproven::UnknownKey), |keys| keys.verify(token))
+        };
         let Seen { keys, looks, .. } = seen.borrow().clone();
-        match keys.verify(token) {
+        match verify(keys) {
             Ok(()) => return Ok(()),
             Err(Unproven::Wrong(reason)) => return Err(reason),
             Err(Unproven::UnknownKey) => self.wanted.notify_one(),
@@ -106,11 +114,10 @@ impl Source {
         // A look that has begun may have missed the key. When the time is over, so is the client's.
         let _ = timeout(TIME_MAX, seen.wait_for(|seen| seen.over > looks)).await;
         let Seen { keys, failure, .. } = seen.borrow().clone();
-        keys.verify(token).map_err(|unproven| match unproven {
+        verify(keys).map_err(|unproven| match unproven {
             Unproven::Wrong(reason) => reason,
             Unproven::UnknownKey => {
                 let key = token.header.kid.as_deref().unwrap_or("without a name");
-                let key = crate::security::printable(key);
                 let failure = failure.map(|reason| format!("; the last look for keys: {reason}"));
                 format!("its key {key:?} is unknown{}", failure.unwrap_or_default())
             }
@@ -148,10 +155,14 @@ impl Reader {
     fn keep(&self, read: Result<KeySet, String>) {
         let setting = &self.settings.setting;
         let before = self.seen.borrow().clone();
+        let was_empty = before.keys.as_ref().is_some_and(|keys| keys.is_empty());
         match (&read, before.failure) {
+            (Ok(keys), _) if keys.is_empty() && !was_empty => {
+                tracing::warn!("{setting}: {NO_KEYS}; all tokens are rejected");
+            }
             (Ok(_), Some(_)) => tracing::info!("{setting}: the keys can be read again"),
             (Err(reason), failure) if failure.as_ref() != Some(reason) => {
-                let meanwhile = match before.keys.is_empty() {
+                let meanwhile = match before.keys.is_none() || was_empty {
                     true => "nobody gets in by a token",
                     false => "the last good keys count",
                 };
@@ -163,7 +174,7 @@ impl Reader {
             seen.over = seen.looks;
             match read {
                 Ok(keys) => {
-                    seen.keys = Arc::new(keys);
+                    seen.keys = Some(Arc::new(keys));
                     seen.failure = None;
                 }
                 Err(reason) => seen.failure = Some(reason),

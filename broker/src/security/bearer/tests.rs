@@ -5,7 +5,7 @@ use super::*;
 use crate::config::Source as From;
 use crate::config::bearer::{KeyPlace, KeySettings};
 use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64URL;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD as BASE64URL};
 use proptest::prelude::*;
 use ring::hmac;
 use ring::rand::SystemRandom;
@@ -128,12 +128,27 @@ fn keys_for_other_things_are_left_out() {
     assert_eq!(with(&|key| key["use"] = json!("enc")), unknown);
     assert_eq!(with(&|key| key["n"] = json!("AQAB")), unknown);
     assert_eq!(with(&|key| key["kid"] = json!("other")), unknown);
-    for (jwks, expected) in [
-        ("<html>", "no JWKS"),
-        (r#"{"keys": [{"kty": "oct"}]}"#, "1 keys"),
-    ] {
-        let refused = KeySet::read(jwks.as_bytes()).expect_err("refused");
-        assert!(refused.contains(expected), "{refused}");
+    let refused = KeySet::read(b"<html>").expect_err("refused");
+    assert!(refused.contains("no JWKS"), "{refused}");
+    let keys = KeySet::read(br#"{"keys": [{"kty": "oct"}]}"#);
+    assert!(keys.expect("a JWKS").is_empty());
+}
+
+#[test]
+fn padding_the_standard_alphabet_and_a_byte_order_mark_are_accepted() {
+    let mut known: Value = serde_json::from_str(include_str!("known.json")).expect("JSON");
+    for key in known["jwks"]["keys"].as_array_mut().expect("keys") {
+        for field in ["n", "e", "x", "y"] {
+            if let Some(text) = key[field].as_str() {
+                let bytes = BASE64URL.decode(text).expect("base64url");
+                key[field] = json!(STANDARD.encode(bytes));
+            }
+        }
+    }
+    let keys = KeySet::read(format!("\u{feff}{}", known["jwks"]).as_bytes()).expect("keys");
+    for (algorithm, token) in known["tokens"].as_object().expect("tokens") {
+        let token = Token::read(token.as_str().expect("text")).expect("a token");
+        assert_eq!(keys.verify(&token), Ok(()), "{algorithm}");
     }
 }
 
@@ -337,5 +352,22 @@ async fn keys_are_read_again_and_again() {
     // A key that was taken back is good until the next look.
     while verify(&source, &first.token("ann")).await.is_ok() {
         tokio::task::yield_now().await;
+    }
+}
+
+#[tokio::test]
+async fn a_provider_can_withdraw_its_last_key() {
+    let (issuer, unknown) = (Issuer::new("1"), Issuer::new("2"));
+    let server = Server::start().await;
+    let source = server.source(3_600_000);
+    for withdrawn in [r#"{"keys":[]}"#, r#"{"keys":[{"kty":"oct"}]}"#] {
+        server.says.send_replace(issuer.jwks());
+        verify(&source, &issuer.token("ann")).await.expect("good");
+        server.says.send_replace(withdrawn.to_owned());
+        // An unknown key makes the source fetch the keys again.
+        let rejected = verify(&source, &unknown.token("ann")).await;
+        rejected.expect_err("an unknown key");
+        let rejected = verify(&source, &issuer.token("ann")).await;
+        rejected.expect_err("a withdrawn key");
     }
 }
