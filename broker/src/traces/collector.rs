@@ -12,7 +12,8 @@ use std::time::Duration;
 use tidelog_fetch::{Answer, Fetcher};
 use tidelog_replication::BrokerId;
 use tokio::sync::{mpsc, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use uuid::Uuid;
 
 /// Spans in one message at most.
 const BATCH_MAX: usize = 512;
@@ -24,6 +25,8 @@ const PAUSES: [Duration; 3] = [
     Duration::from_secs(5),
     Duration::from_secs(15),
 ];
+/// A longer `Retry-After` is taken for a mistake, and shortened to this.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
 const TIME_MAX: Duration = Duration::from_secs(10);
 /// For what is left when the broker stops.
 const LAST_TIME_MAX: Duration = Duration::from_secs(1);
@@ -37,6 +40,8 @@ pub struct Collector {
     resource: Resource,
     /// Whether it took what it was sent last; said when that changes.
     takes: bool,
+    /// The collector has asked to get no request before this time.
+    throttled_until: Instant,
 }
 
 /// Why spans were not taken.
@@ -44,6 +49,8 @@ struct Refused {
     reason: String,
     /// They may be sent again.
     is_passing: bool,
+    /// From the `Retry-After` header.
+    retry_after: Option<Duration>,
 }
 
 impl Collector {
@@ -63,6 +70,7 @@ impl Collector {
             },
             settings,
             takes: true,
+            throttled_until: Instant::now(),
         }
     }
 
@@ -141,11 +149,18 @@ impl Collector {
                 let reason = refused.reason;
                 tracing::warn!("the collector takes no traces, and soon they are lost: {reason}");
             }
-            sleep(pauses.next().filter(|_| refused.is_passing)?).await;
+            if !refused.is_passing {
+                return None;
+            }
+            if let Some(delay) = refused.retry_after {
+                self.throttled_until = Instant::now() + with_jitter(delay.min(RETRY_AFTER_MAX));
+            }
+            sleep(with_jitter(pauses.next()?)).await;
         }
     }
 
     async fn post(&self, message: Bytes) -> Result<usize, Refused> {
+        sleep_until(self.throttled_until).await;
         let kind = ("content-type", "application/x-protobuf");
         let headers = self.settings.headers.iter();
         let headers = headers.map(|(name, value)| (name.as_str(), value.reveal()));
@@ -155,6 +170,7 @@ impl Collector {
         let answer = answer.map_err(|error| Refused {
             reason: error.to_string(),
             is_passing: true,
+            retry_after: None,
         })?;
         rejected(url, answer)
     }
@@ -168,12 +184,19 @@ impl Collector {
     }
 }
 
+/// Lengthens a pause by up to a half, so that brokers do not all retry at the same moment.
+fn with_jitter(pause: Duration) -> Duration {
+    let random = f64::from(Uuid::new_v4().as_fields().0) / f64::from(u32::MAX);
+    pause.mul_f64(1.0 + random / 2.0)
+}
+
 /// How many spans a collector rejects that has taken the others.
 fn rejected(url: &str, answer: Answer) -> Result<usize, Refused> {
-    let status = answer.status;
+    let (status, retry_after) = (answer.status, answer.retry_after);
     let body = answer.document().map_err(|reason| Refused {
         reason: format!("{url}: {reason}"),
         is_passing: PASSING.contains(&status),
+        retry_after,
     })?;
     let partly = Exported::decode(body).ok().and_then(|e| e.partial_success);
     let Some(partly) = partly.filter(|partly| partly.rejected_spans > 0) else {
@@ -182,4 +205,18 @@ fn rejected(url: &str, answer: Answer) -> Result<usize, Refused> {
     let (count, reason) = (partly.rejected_spans, partly.error_message);
     tracing::warn!("{url} rejects {count} spans: {reason}");
     Ok(usize::try_from(count).unwrap_or(usize::MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn jitter_varies_and_never_shortens_a_pause() {
+        let pause = Duration::from_secs(10);
+        let pauses: BTreeSet<_> = (0..100).map(|_| with_jitter(pause)).collect();
+        assert!(pauses.len() > 50);
+        assert!(pauses.iter().all(|p| (pause..=pause * 3 / 2).contains(p)));
+    }
 }

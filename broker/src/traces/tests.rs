@@ -188,7 +188,7 @@ fn what_was_not_written_says_why() {
 }
 
 /// A collector that gives one answer, and what it was sent.
-async fn collect(listener: TcpListener, status: &str, answer: Exported) -> (String, Export) {
+async fn collect(listener: &TcpListener, status: &str, answer: Exported) -> (String, Export) {
     let (mut stream, _) = listener.accept().await.expect("a connection");
     let mut read = Vec::new();
     let (head, body) = loop {
@@ -210,8 +210,8 @@ async fn collect(listener: TcpListener, status: &str, answer: Exported) -> (Stri
     (head, Export::decode(&body[..]).expect("spans"))
 }
 
-/// Sends three spans to such a collector: what it got, and how many were sent and lost.
-async fn send(status: &str, answer: Exported) -> (String, Export, (u64, u64)) {
+/// Starts to send three spans to the returned listener, until the sender is dropped.
+async fn three_spans() -> (TcpListener, Arc<Traces>, watch::Sender<bool>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("an address");
     let settings = CollectorSettings {
@@ -226,7 +226,25 @@ async fn send(status: &str, answer: Exported) -> (String, Export, (u64, u64)) {
     request.writes(&topic(), 0, batch(0, &[None]));
     request.reads(&topic(), 1, &[batch(0, &[None]).into()], Duration::ZERO);
     traces.end(&request);
-    let (head, export) = collect(listener, status, answer).await;
+    (listener, traces, stop)
+}
+
+#[tokio::test]
+async fn a_retry_waits_as_long_as_the_collector_asks() {
+    let (listener, _traces, _stop) = three_spans().await;
+    let status = "429 Too Many Requests\r\nretry-after: 3";
+    let (_, first) = collect(&listener, status, Exported::default()).await;
+    // The runtime has one thread, so the sender has not read the response yet.
+    let throttled_at = Instant::now();
+    let (_, second) = collect(&listener, "200 OK", Exported::default()).await;
+    assert!(throttled_at.elapsed() >= Duration::from_secs(3));
+    assert_eq!(first, second);
+}
+
+/// Sends three spans to such a collector: what it got, and how many were sent and lost.
+async fn send(status: &str, answer: Exported) -> (String, Export, (u64, u64)) {
+    let (listener, traces, stop) = three_spans().await;
+    let (head, export) = collect(&listener, status, answer).await;
     let counts = || {
         let counts = [&traces.counts.sent, &traces.counts.lost];
         counts.map(|count| count.load(Ordering::Relaxed))
