@@ -3,6 +3,7 @@
 use super::table::broker_name;
 use super::{BrokerConfig, Secret};
 use axum::http::{HeaderName, HeaderValue};
+use percent_encoding::percent_decode_str;
 use tidelog_fetch::Authorities;
 
 const ENDPOINT: &str = broker_name("otel.exporter.otlp.endpoint");
@@ -51,7 +52,8 @@ fn headers(text: &str) -> Result<Vec<(String, Secret)>, String> {
     let parts = text.split(',').map(str::trim).filter(|p| !p.is_empty());
     let read = parts.enumerate().map(|(place, part)| {
         let (name, value) = part.split_once('=').unwrap_or_default();
-        let (name, value) = (name.trim(), unescaped(value.trim()));
+        let value = percent_decode_str(value.trim()).decode_utf8_lossy();
+        let (name, value) = (name.trim(), value.into_owned());
         let is_header = HeaderName::try_from(name).is_ok() && HeaderValue::try_from(&value).is_ok();
         match is_header {
             true => Ok((name.to_owned(), value.into())),
@@ -59,26 +61,6 @@ fn headers(text: &str) -> Result<Vec<(String, Secret)>, String> {
         }
     });
     read.collect()
-}
-
-/// With the bytes that `%` and two digits stand for.
-fn unescaped(text: &str) -> String {
-    let mut parts = text.split('%');
-    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
-    for part in parts {
-        let digits = part.get(..2);
-        match digits.and_then(|digits| u8::from_str_radix(digits, 16).ok()) {
-            Some(byte) => {
-                bytes.push(byte);
-                bytes.extend(&part.as_bytes()[2..]);
-            }
-            None => {
-                bytes.push(b'%');
-                bytes.extend(part.as_bytes());
-            }
-        }
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Counters and histograms of a broker, in Prometheus' text format. [`page`] adds what is read when
 //! it is asked for.
 
+pub(crate) mod label;
 mod login;
 mod numbers;
 pub mod page;

@@ -1,5 +1,6 @@
 //! Who had to pause, and for how long.
 
+pub(super) use super::label::escaped;
 use crate::quotas::{Ledger, Pauses};
 use std::fmt::Write as _;
 
@@ -44,12 +45,6 @@ pub fn render(text: &mut String, quotas: &Ledger) {
             let _ = writeln!(text, "tidelog_{name}_total{{{labels}}} {}", read(pauses));
         }
     }
-}
-
-/// A label's value as the format wants it.
-pub fn escaped(value: &str) -> String {
-    let value = value.replace('\\', "\\\\").replace('"', "\\\"");
-    value.replace('\n', "\\n")
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! What clients have sent, as `/metrics` shows it.
 
 use super::otlp::{KeyValue, Metric, MetricsData, Temporality};
+use crate::metrics::label::escaped;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -66,17 +67,7 @@ impl Labels {
         if !self.text.is_empty() {
             self.text.push(',');
         }
-        let _ = write!(self.text, "{name}=\"");
-        for c in value.chars() {
-            match c {
-                '\\' => self.text.push_str("\\\\"),
-                '"' => self.text.push_str("\\\""),
-                '\n' => self.text.push_str("\\n"),
-                c if c.is_control() => self.text.push(char::REPLACEMENT_CHARACTER),
-                c => self.text.push(c),
-            }
-        }
-        self.text.push('"');
+        let _ = write!(self.text, "{name}=\"{}\"", escaped(value));
         self.names.push(name);
     }
 
