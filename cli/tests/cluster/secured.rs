@@ -195,3 +195,18 @@ impl Secured {
         .await
     }
 }
+
+/// Both calls are in systemd's group `@resources`. The last line that names a call decides.
+#[test]
+fn the_systemd_unit_allows_the_resource_calls_of_a_broker() {
+    let unit = include_str!("../../../deploy/systemd/tidelog.service");
+    let (_, later) = unit.split_once("@resources").expect("a denied group");
+    let filters = later
+        .lines()
+        .filter_map(|l| l.strip_prefix("SystemCallFilter="));
+    let allowed = filters.filter(|calls| !calls.starts_with('~'));
+    let allowed: Vec<&str> = allowed.flat_map(str::split_whitespace).collect();
+    for call in ["prlimit64", "setpriority"] {
+        assert!(allowed.contains(&call), "{call}");
+    }
+}
