@@ -120,6 +120,7 @@ impl ShareGroup {
     ) -> Result<Reply, Refused> {
         let id = &heartbeat.member_id;
         self.admit(cx, heartbeat)?;
+        self.use_created_topics(cx.turn, changes);
         let before = self.members.get(id).cloned().unwrap_or_default();
         let metadata = heartbeat.update(&before.metadata);
         let is_new = !self.members.contains_key(id);
@@ -169,6 +170,7 @@ impl ShareGroup {
 
     /// Removes members that are there. The next heartbeat makes a new target assignment.
     pub fn fence(&mut self, turn: &Turn, ids: &[String], changes: &mut Vec<Change>) {
+        self.use_created_topics(turn, changes);
         for id in ids {
             // The order is Kafka's: a replay that stops in between leaves no assignment without its
             // member.

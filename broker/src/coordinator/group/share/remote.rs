@@ -18,8 +18,8 @@ const CALL_LIMIT: Duration = Duration::from_secs(2);
 /// and all of them, while the coordinator moves.
 const LIMIT: Duration = Duration::from_secs(5);
 
-/// Whether a partition in which `group` has not begun was added to its topic after the group had
-/// come to that. Then the group begins at 0 there: what was written before anybody came for it is
+/// Whether a partition in which `group` has not begun was created after the group subscribed to
+/// its topic. Then the group begins at 0 there: what was written before anybody came for it is
 /// for the group, too. Notes that the group uses the topic.
 ///
 /// # Errors

@@ -1,11 +1,10 @@
 //! Making the target assignment.
 
-use super::assignor::{self, Subscriber};
+use super::assignor;
 use super::group::ShareGroup;
 use super::heartbeat::Context;
 use super::records::{Change, TargetEpoch};
 use crate::coordinator::Turn;
-use crate::coordinator::group::consumer::partitions::Partitions;
 use std::collections::BTreeMap;
 
 impl ShareGroup {
@@ -18,15 +17,11 @@ impl ShareGroup {
 
     /// Brings the target assignment to the group's epoch; only what has changed is written.
     pub(super) fn make_target(&mut self, turn: &Turn, changes: &mut Vec<Change>) {
-        let nothing = Partitions::new();
         let members = self.members.iter().map(|(id, member)| {
             let topics = member.metadata.topics.iter();
             let topics = topics.filter_map(|name| turn.image.topic(name));
-            let subscriber = Subscriber {
-                topics: topics.map(|t| (t.id, t.partitions.len() as i32)).collect(),
-                previous: self.target.get(id).unwrap_or(&nothing),
-            };
-            (id.as_str(), subscriber)
+            let sizes = topics.map(|topic| (topic.id, topic.partitions.len() as i32));
+            (id.as_str(), sizes.collect())
         });
         let target = assignor::assign(&members.collect::<BTreeMap<_, _>>());
         for (id, partitions) in target {

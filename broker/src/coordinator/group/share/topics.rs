@@ -4,6 +4,7 @@
 //! are, so that administrators find all of it, and how many partitions a topic had when the group
 //! came to it. Where the group begins in those is up to `share.auto.offset.reset`; in partitions
 //! that were added since it begins at 0, or it would miss what was written before it noticed.
+//! The same applies to all partitions of a topic that is created while a member subscribes to it.
 
 use super::group::ShareGroup;
 use super::records::Change;
@@ -17,7 +18,7 @@ use uuid::Uuid;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UsedTopic {
     pub name: String,
-    /// How many partitions it had when the group came to it.
+    /// Its partition count when the group first subscribed to it: 0 if it did not exist yet.
     pub first_partitions: i32,
 }
 
@@ -83,6 +84,7 @@ impl ShareGroup {
         match asked {
             TopicsAsked::Used => Ok(self.topics.used.clone()),
             TopicsAsked::Read(topics) | TopicsAsked::Move(topics) => {
+                self.use_created_topics(turn, changes);
                 self.use_topics(turn, topics, changes);
                 let used = self.topics.used.iter();
                 let used = used.filter(|(id, _)| topics.contains(id));
@@ -96,6 +98,23 @@ impl ShareGroup {
                 Ok(BTreeMap::new())
             }
         }
+    }
+
+    /// Records the topics that were created after a current member subscribed to them. Any older
+    /// topic was recorded with the subscription, so this must run before the members change.
+    pub(super) fn use_created_topics(&mut self, turn: &Turn, changes: &mut Vec<Change>) {
+        if self.checked_index == Some(turn.image.applied_index) {
+            return;
+        }
+        let mut next = self.topics.clone();
+        let names = self.members.values().flat_map(|m| &m.metadata.topics);
+        for topic in names.filter_map(|name| turn.image.topic(name)) {
+            next.used.entry(topic.id).or_insert_with(|| UsedTopic {
+                name: topic.name.clone(),
+                first_partitions: 0,
+            });
+        }
+        self.set_topics(next, changes);
     }
 
     /// Notes that the group uses these topics, as far as they exist.

@@ -23,15 +23,14 @@ fn members_share_partitions_and_nobody_waits_long() {
     assert_eq!((b.count(), b.next_ms), (0, 900));
     world.pass(900);
     b.beat(&mut world, false).unwrap();
-    assert_eq!((b.count(), b.next_ms), (1, 5_000));
+    assert_eq!((b.count(), b.next_ms), (2, 5_000));
     a.beat(&mut world, false).unwrap();
-    assert_eq!(a.count(), 1);
-    // Where there are more members than partitions, two read the same.
+    assert_eq!(a.count(), 2);
     world.pass(1_000);
     for client in [&mut c, &mut a, &mut b] {
         client.beat(&mut world, false).unwrap();
     }
-    assert_eq!((a.count(), b.count(), c.count()), (2, 1, 1));
+    assert_eq!((a.count(), b.count(), c.count()), (2, 2, 2));
     assert_eq!(world.group.durable(), world.replayed().durable());
 }
 
@@ -127,6 +126,39 @@ fn partitions_that_are_added_to_a_known_topic_are_told_from_the_first() {
     assert_eq!(world.group.topics.used.len(), 0);
     assert_eq!(first_partitions(&mut world, TopicsAsked::Read), Some(3));
     assert_eq!(world.group.durable(), world.replayed().durable());
+}
+
+#[test]
+fn a_topic_that_is_newer_than_a_subscription_is_read_from_offset_0() {
+    type Event = fn(&mut World, &mut Client);
+    // Whatever the coordinator handles first after the topic is created.
+    let events: [Event; 5] = [
+        |_, _| {},
+        |world, a| drop(a.beat(world, false)),
+        |world, a| drop(world.beat(&a.heartbeat(-1))),
+        |world, _| world.pass(45_000),
+        |world, _| drop(Client::new("b", &["t"]).beat(world, false)),
+    ];
+    for existed in [false, true] {
+        for event in events {
+            let mut world = World::new(usize::from(existed));
+            let mut a = Client::new("a", &["t"]);
+            a.beat(&mut world, false).unwrap();
+            world.set_topic("t", 3);
+            event(&mut world, &mut a);
+            world.group = world.replayed();
+            assert_eq!(first_partitions(&mut world, TopicsAsked::Read), Some(0));
+        }
+    }
+}
+
+#[test]
+fn a_topic_that_is_older_than_its_subscription_follows_the_reset_policy() {
+    let mut world = World::new(2);
+    Client::new("a", &["u"]).beat(&mut world, false).unwrap();
+    world.set_topic("t", 3);
+    Client::new("b", &["t"]).beat(&mut world, false).unwrap();
+    assert_eq!(first_partitions(&mut world, TopicsAsked::Read), Some(3));
 }
 
 #[test]
