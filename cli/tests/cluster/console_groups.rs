@@ -89,9 +89,9 @@ async fn dead_letters_come_back_from_their_page() -> Result<()> {
 
     let back = &format!("{path}/back");
     let asked = browser.get(&format!("{back}?letter=0:1")).await?;
-    asked.has(&["Bring 1 record back?", "value=\"0:1\""])?;
+    asked.has(&["Redrive 1 record?", "value=\"0:1\""])?;
     let brought = browser.post(back, "letter=0:1").await?;
-    brought.has(&["1 record is back.", "jobs 0:0"])?;
+    brought.has(&["Redrove 1 record.", "jobs 0:0"])?;
     ensure!(!brought.text.contains("jobs 0:1"), "{}", brought.text);
     let next = browser.get("/ui/queues/workers/next").await?;
     next.has(&["jobs 0:1", "jobs 0:2"])?;

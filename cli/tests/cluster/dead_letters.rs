@@ -119,7 +119,8 @@ async fn letters(cluster: &Cluster, topic: &str) -> Result<BTreeMap<(String, Str
                 String::from_utf8_lossy(value).into_owned(),
             )
         });
-        let headers: HashMap<_, _> = headers.collect();
+        let mut headers: HashMap<_, _> = headers.collect();
+        ensure!(headers.remove("__dlq.errors.topic.id").is_some());
         let place =
             ["group", "offset"].map(|name| headers[&format!("__dlq.errors.{name}")].clone());
         let [key, value] = [record.key, record.value].map(|part| part.map(|part| part.len()));

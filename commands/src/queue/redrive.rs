@@ -26,6 +26,10 @@ pub struct Redrive {
     /// Bring them back, not only show how many there are
     #[arg(long)]
     execute: bool,
+    /// Also redrive dead letters that could harm other records, such as copies into a compacted
+    /// topic, which replace newer records with the same key
+    #[arg(long)]
+    force: bool,
 }
 
 impl Redrive {
@@ -34,21 +38,29 @@ impl Redrive {
         let choice = self.choice.of(self.group);
         let found = Letters::find(admin, client.into(), &topic, choice).await;
         let mut letters = found.map_err(explain)?;
+        letters.force(self.force);
         let planned = {
             let line = ProgressLine::new();
             let mut tell = |count| line.show(&format!("{count} dead letters"));
             letters.plan(&mut tell).await.map_err(explain)?
         };
         let total = planned.total();
-        if !self.execute || total == 0 {
+        if !self.execute {
             return print(&planned, &topic, false, json);
         }
-        let brought = {
+        let brought = if total == 0 {
+            planned
+        } else {
             let line = ProgressLine::new();
             let mut tell = |count| line.show(&format!("{count} of {total} dead letters"));
             letters.bring(&mut tell).await.map_err(explain)?
         };
-        print(&brought, &topic, true, json)
+        print(&brought, &topic, true, json)?;
+        let skipped: u64 = brought.skipped.values().sum();
+        if skipped > 0 {
+            bail!("not all dead letters were redriven: {skipped} skipped");
+        }
+        Ok(())
     }
 
     async fn topic(&self, admin: &Admin) -> Result<String> {

@@ -9,16 +9,6 @@ use tidelog_client::{Admin, Producer, Record, Result, TopicPartition};
 /// Bytes of keys and values that are written at once: less than any topic refuses by default.
 const BYTES_AT_ONCE: usize = 256 << 10;
 
-/// What became of a record.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Outcome {
-    /// Its queue hands it out once more.
-    Again,
-    /// It is written once more.
-    Copied,
-    Gone,
-}
-
 pub struct Bringer<'a> {
     admin: &'a Admin,
     pub ground: &'a Ground,
@@ -38,11 +28,12 @@ impl<'a> Bringer<'a> {
         })
     }
 
-    /// What became of each, in order. Letters without a queue are not to be among them.
+    /// Returns the way that each letter took, in order. It differs from the plan if the original was
+    /// deleted in the meantime.
     ///
     /// # Errors
     /// When one cannot be brought back; others may be.
-    pub async fn bring(&mut self, letters: &[&Letter]) -> Result<Vec<Outcome>> {
+    pub async fn bring(&mut self, letters: &[&Letter]) -> Result<Vec<Way>> {
         let lost = offer(self.admin, self.ground, letters).await?;
         let ways = letters.iter().enumerate().map(|(index, letter)| {
             if lost.contains(&index) {
@@ -58,29 +49,20 @@ impl<'a> Bringer<'a> {
             ways.map(|(letter, _)| *letter).collect()
         };
         let (for_queues, for_all) = (with(Way::CopyForQueue), with(Way::CopyForAll));
-        copy_for_queues(self.admin, &for_queues).await?;
+        copy_for_queues(self.admin, self.ground, &for_queues).await?;
         let gone = self.copy_for_all(&for_all).await?;
-        let outcomes = letters.iter().zip(&ways).map(|(letter, way)| match way {
-            Way::Again => Outcome::Again,
-            Way::CopyForAll if gone.contains(&(&letter.place, letter.offset)) => Outcome::Gone,
-            Way::CopyForQueue | Way::CopyForAll => Outcome::Copied,
-            Way::Gone | Way::Stay => Outcome::Gone,
+        let taken = letters.iter().zip(ways).map(|(letter, way)| match way {
+            Way::CopyForAll if gone.contains(letter) => Way::Gone,
+            way => way,
         });
-        Ok(outcomes.collect())
+        Ok(taken.collect())
     }
 
     /// Writes the records as their topics have them, else as the letters do. Returns those that
     /// neither has.
-    async fn copy_for_all<'l>(
-        &mut self,
-        letters: &[&'l Letter],
-    ) -> Result<HashSet<(&'l TopicPartition, i64)>> {
+    async fn copy_for_all<'l>(&mut self, letters: &[&'l Letter]) -> Result<Vec<&'l Letter>> {
         let mut originals: BTreeMap<&TopicPartition, Vec<i64>> = BTreeMap::new();
-        // What consumers put aside has the whole record in the letter.
-        let kept = letters
-            .iter()
-            .filter(|l| l.group.is_some() && self.ground.keeps(l));
-        for letter in kept {
+        for letter in letters.iter().filter(|letter| self.ground.keeps(letter)) {
             originals
                 .entry(&letter.place)
                 .or_default()
@@ -93,21 +75,19 @@ impl<'a> Bringer<'a> {
                 found.insert((place, record.offset), letter::again(&record, place));
             }
         }
-        let (mut gone, mut deliveries) = (HashSet::new(), Vec::new());
+        let (mut gone, mut deliveries) = (Vec::new(), Vec::new());
         for letter in letters {
-            let original = found.remove(&(&letter.place, letter.offset));
+            let original = found.get(&(&letter.place, letter.offset));
+            let original = original.filter(|_| self.ground.keeps(letter)).cloned();
             let Some(mut record) = original.or_else(|| letter.copy.clone()) else {
-                gone.insert((&letter.place, letter.offset));
+                gone.push(*letter);
                 continue;
             };
-            if letter.group.is_none() {
-                let topic = self.ground.topic_for(letter);
-                // The other topic may have fewer partitions.
-                let stays =
-                    *topic == *letter.place.topic && self.ground.has_partition(&letter.place);
-                record.partition = record.partition.filter(|_| stays);
-                record.topic = topic.into();
-            }
+            let topic = self.ground.topic_for(letter);
+            // A retry topic or a recreated topic may have fewer partitions.
+            let stays = *topic == *letter.place.topic && self.ground.has_partition(&letter.place);
+            record.partition = record.partition.filter(|_| stays);
+            record.topic = topic.into();
             deliveries.push(self.producer.send(record).await?);
         }
         for delivery in deliveries {
@@ -138,6 +118,7 @@ async fn offer(admin: &Admin, ground: &Ground, letters: &[&Letter]) -> Result<Ha
         let is_gone = |letter: &Letter| {
             let gone = gone.get(&letter.place);
             letter.group.as_deref() == Some(group)
+                && ground.way(letter) == Way::Again
                 && gone.is_some_and(|gone| gone.contains(&letter.offset))
         };
         let each = letters.iter().enumerate();
@@ -149,18 +130,20 @@ async fn offer(admin: &Admin, ground: &Ground, letters: &[&Letter]) -> Result<Ha
     Ok(lost)
 }
 
-async fn copy_for_queues(admin: &Admin, letters: &[&Letter]) -> Result<()> {
-    let mut groups: BTreeMap<(&str, &TopicPartition), Vec<Record>> = BTreeMap::new();
+async fn copy_for_queues(admin: &Admin, ground: &Ground, letters: &[&Letter]) -> Result<()> {
+    let mut groups: BTreeMap<(&str, TopicPartition), Vec<Record>> = BTreeMap::new();
     for letter in letters {
-        if let (Some(group), Some(copy)) = (&letter.group, &letter.copy) {
-            let records = groups.entry((group.as_str(), &letter.place)).or_default();
+        if let (Some(group), Some(copy)) = (&letter.group, &letter.copy)
+            && let Some(place) = ground.place_for(letter)
+        {
+            let records = groups.entry((group.as_str(), place)).or_default();
             records.push(copy.clone());
         }
     }
     for ((group, place), records) in groups {
         let portions: Vec<&[Record]> = portions(&records).collect();
         for some in portions {
-            admin.write_for_share_group(group, place, some).await?;
+            admin.write_for_share_group(group, &place, some).await?;
         }
     }
     Ok(())

@@ -1,10 +1,19 @@
 //! How a record can come back: what its topic still has, and what the brokers can do for its queue.
 
-use super::letter::Letter;
+use super::letter::{Letter, fingerprint};
+use crate::reader::Reader;
 use crate::{SHARE, offsets};
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::ops::Range;
-use tidelog_client::{Admin, Result, StartPosition, TopicPartition};
+use tidelog_client::{
+    Admin, ConfigResource, ErrorCode, Result, StartPosition, TopicInfo, TopicPartition,
+};
+
+#[cfg(test)]
+mod tests;
+
+/// Original records in memory at a time.
+const ORIGINALS_AT_ONCE: usize = 100;
 
 /// How a record comes back.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,29 +27,89 @@ pub enum Way {
     CopyForAll,
     /// Nobody has it any more.
     Gone,
-    /// Its queue is no longer there, and the letter stays.
+    /// Its queue is gone, or has not started in the record's partition. The letter stays.
     Stay,
+    /// The redrive could harm other records and is not forced. The letter stays.
+    Skip(Risk),
+}
+
+impl Way {
+    /// Whether later redrives leave the letter out.
+    pub fn is_final(self) -> bool {
+        !matches!(self, Way::Stay | Way::Skip(_))
+    }
+}
+
+/// Why a dead letter is redriven only by force.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Risk {
+    /// In a compacted topic, the copy would replace newer records with its key.
+    Compacted,
+    /// The user is not authorized to find out whether the topic is compacted.
+    UnknownCleanupPolicy,
+    /// The letter has neither a topic ID nor a copy, and the record at its offset is newer than the
+    /// letter: either the topic was recreated, or the producer's clock is ahead.
+    NewerRecord,
+}
+
+impl Risk {
+    /// Explains the risk for letters whose records go to `topic`.
+    #[must_use]
+    pub fn explain(self, topic: &str) -> String {
+        match self {
+            Risk::Compacted => format!(
+                "topic {topic} is compacted, so a copy would replace newer records with the same key"
+            ),
+            Risk::UnknownCleanupPolicy => format!(
+                "topic {topic} may be compacted (checking needs the DescribeConfigs permission), so a \
+                 copy could replace newer records with the same key"
+            ),
+            Risk::NewerRecord => format!(
+                "the record in topic {topic} is newer than its dead letter, so the topic may have \
+                 been recreated"
+            ),
+        }
+    }
 }
 
 /// What is known of a queue.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 enum Queue {
-    /// It can hand single records out again.
-    Able,
+    /// It can hand single records out again, and has started in these partitions.
+    Able(HashSet<TopicPartition>),
     /// Of brokers that cannot do that.
     Plain,
     Missing,
 }
 
+/// A topic that exists.
+#[derive(Debug, Clone)]
+struct Topic {
+    id: [u8; 16],
+    partitions: i32,
+    /// None if the user may not read its settings.
+    is_compacted: Option<bool>,
+}
+
+/// The record that is now at a letter's offset.
+#[derive(Debug, Clone, Copy)]
+struct Original {
+    fingerprint: u64,
+    timestamp_ms: i64,
+}
+
 /// What letters refer to, learnt as they are read.
 #[derive(Default)]
 pub struct Ground {
+    /// Accept every [`Risk`].
+    pub force: bool,
     queues: HashMap<String, Queue>,
-    /// What partitions keep; none where there is no such partition.
+    /// None where there is no such topic.
+    topics: HashMap<String, Option<Topic>>,
+    /// The offsets of partitions; none where there is no such partition.
     kept: HashMap<TopicPartition, Option<Range<i64>>>,
-    /// Topics that consumers read to try a record of another one again, if they are there.
-    retry_topics: HashMap<String, bool>,
-    topics: HashSet<String>,
+    /// The records that were [looked up](Ground::needs_lookup) and found.
+    originals: HashMap<TopicPartition, HashMap<i64, Original>>,
 }
 
 impl Ground {
@@ -48,7 +117,12 @@ impl Ground {
     ///
     /// # Errors
     /// When the cluster does not say.
-    pub async fn learn(&mut self, admin: &Admin, letters: Vec<&Letter>) -> Result<()> {
+    pub async fn learn(
+        &mut self,
+        admin: &Admin,
+        reader: &mut Reader,
+        letters: Vec<&Letter>,
+    ) -> Result<()> {
         for letter in &letters {
             if let Some(group) = &letter.group
                 && !self.queues.contains_key(group)
@@ -57,83 +131,192 @@ impl Ground {
                 self.queues.insert(group.clone(), queue);
             }
         }
-        let new = letters.into_iter().map(|letter| &letter.place);
-        let new: BTreeSet<_> = new.filter(|place| !self.kept.contains_key(place)).collect();
-        if new.is_empty() {
+        self.learn_topics(admin, &letters).await?;
+        self.learn_offsets(admin, &letters).await?;
+        self.learn_originals(reader, &letters).await
+    }
+
+    async fn learn_topics(&mut self, admin: &Admin, letters: &[&Letter]) -> Result<()> {
+        let mut names = BTreeSet::new();
+        for letter in letters {
+            let topic = &*letter.place.topic;
+            names.extend([topic.to_owned(), retry_topic(topic)]);
+        }
+        names.retain(|name| !self.topics.contains_key(name));
+        let names: Vec<String> = names.into_iter().collect();
+        if names.is_empty() {
             return Ok(());
         }
-        let names = new.iter().map(|place| &*place.topic);
-        let names = names.flat_map(|topic| [topic.to_owned(), retry_topic(topic)]);
-        let names: BTreeSet<String> = names.collect();
-        let names: Vec<String> = names.into_iter().collect();
-        let listed = admin.existing_topics(&names).await?;
-        let exists = |place: &TopicPartition| {
-            let topic = listed.iter().find(|topic| *topic.name == *place.topic);
-            topic.is_some_and(|topic| topic.partition(place.partition).is_some())
-        };
-        let there = || -> BTreeSet<TopicPartition> {
-            new.iter().copied().filter(|p| exists(p)).cloned().collect()
-        };
-        let starts = offsets(admin, there(), StartPosition::Earliest).await?;
-        let ends = offsets(admin, there(), StartPosition::Latest).await?;
+        let existing = admin.existing_topics(&names).await?;
+        self.topics
+            .extend(names.into_iter().map(|name| (name, None)));
+        for info in existing {
+            let topic = ask_topic(admin, &info).await?;
+            self.topics.insert(info.name.clone(), Some(topic));
+        }
+        Ok(())
+    }
+
+    async fn learn_offsets(&mut self, admin: &Admin, letters: &[&Letter]) -> Result<()> {
+        let mut places = BTreeSet::new();
+        for letter in letters {
+            if !self.kept.contains_key(&letter.place) {
+                self.kept.insert(letter.place.clone(), None);
+                if self.has_partition(&letter.place) {
+                    places.insert(letter.place.clone());
+                }
+            }
+        }
+        if places.is_empty() {
+            return Ok(());
+        }
+        let starts = offsets(admin, places.clone(), StartPosition::Earliest).await?;
+        let ends = offsets(admin, places, StartPosition::Latest).await?;
         for (place, start) in starts {
             let end = ends.get(&place).copied().unwrap_or(start);
             self.kept.insert(place, Some(start..end));
         }
-        let names = listed.iter().map(|topic| topic.name.clone());
-        self.topics.extend(names);
-        for place in new {
-            self.kept.entry(place.clone()).or_default();
-            let retry = retry_topic(&place.topic);
-            let is_there = self.topics.contains(&retry);
-            self.retry_topics.insert(place.topic.to_string(), is_there);
+        Ok(())
+    }
+
+    async fn learn_originals(&mut self, reader: &mut Reader, letters: &[&Letter]) -> Result<()> {
+        let mut wanted: BTreeMap<&TopicPartition, BTreeSet<i64>> = BTreeMap::new();
+        for letter in letters {
+            if self.is_in_range(letter) && self.needs_lookup(letter) {
+                let offsets = wanted.entry(&letter.place).or_default();
+                offsets.insert(letter.offset);
+            }
+        }
+        for (place, offsets) in wanted {
+            let offsets: Vec<i64> = offsets.into_iter().collect();
+            for some in offsets.chunks(ORIGINALS_AT_ONCE) {
+                let records = reader.at(place, some.to_vec()).await?;
+                let originals = self.originals.entry(place.clone()).or_default();
+                for record in records {
+                    let original = Original {
+                        fingerprint: fingerprint(record.key.as_ref(), record.value.as_ref()),
+                        timestamp_ms: record.timestamp_ms,
+                    };
+                    originals.insert(record.offset, original);
+                }
+            }
         }
         Ok(())
     }
 
     /// How the record of a letter comes back that was learnt about.
     pub fn way(&self, letter: &Letter) -> Way {
-        let is_kept = self.keeps(letter);
         let queue = letter.group.as_ref().map(|group| self.queues.get(group));
-        let has_topic = self.topics.contains(&*letter.place.topic);
+        let is_kept = self.keeps(letter);
+        let has_topic = self.topic(&letter.place.topic).is_some();
         match queue {
             Some(None | Some(Queue::Missing)) => Way::Stay,
-            Some(Some(Queue::Able)) if is_kept => Way::Again,
-            Some(Some(Queue::Able)) => self.way_without_original(letter),
-            _ if has_topic && (is_kept || letter.copy.is_some()) => Way::CopyForAll,
+            _ if is_kept && !self.force && self.may_be_another(letter) => {
+                Way::Skip(Risk::NewerRecord)
+            }
+            Some(Some(Queue::Able(_))) if is_kept => Way::Again,
+            Some(Some(Queue::Able(_))) => self.way_without_original(letter),
+            _ if has_topic && (is_kept || letter.copy.is_some()) => {
+                self.unless_compacted(letter, Way::CopyForAll)
+            }
             _ => Way::Gone,
         }
     }
 
-    /// The same for one that its topic has lost, whatever was known of it.
+    /// The same for a queue's record that its topic has lost, whatever was known of it.
     pub fn way_without_original(&self, letter: &Letter) -> Way {
-        let has_place = self.kept.get(&letter.place).is_some_and(Option::is_some);
-        if has_place && letter.copy.is_some() {
-            Way::CopyForQueue
-        } else {
-            Way::Gone
+        let (Some(place), Some(_)) = (self.place_for(letter), &letter.copy) else {
+            return Way::Gone;
+        };
+        // A queue that starts in the partition later may start after the copy.
+        match letter.group.as_ref().and_then(|name| self.queues.get(name)) {
+            Some(Queue::Able(started)) if started.contains(&place) => {
+                self.unless_compacted(letter, Way::CopyForQueue)
+            }
+            _ => Way::Stay,
         }
     }
 
-    /// Whether the record's own topic has it.
+    fn unless_compacted(&self, letter: &Letter, way: Way) -> Way {
+        let has_key = letter.copy.as_ref().is_none_or(|copy| copy.key.is_some());
+        let topic = self.topic(&self.topic_for(letter));
+        match topic.and_then(|topic| topic.is_compacted) {
+            _ if self.force => way,
+            Some(true) => Way::Skip(Risk::Compacted),
+            None if has_key => Way::Skip(Risk::UnknownCleanupPolicy),
+            _ => way,
+        }
+    }
+
+    /// Whether the topic still has the record that a queue gave up.
     pub fn keeps(&self, letter: &Letter) -> bool {
+        if !self.is_in_range(letter) {
+            return false;
+        }
+        if !self.needs_lookup(letter) {
+            return true;
+        }
+        self.original(letter).is_some_and(|original| {
+            let copied = letter.fingerprint();
+            copied.is_none_or(|copied| copied == original.fingerprint)
+        })
+    }
+
+    /// Whether the letter's offset exists, in a topic that is not known to be another one. Letters
+    /// of consumer groups contain the whole record and need no original.
+    fn is_in_range(&self, letter: &Letter) -> bool {
+        let id = self.topic(&letter.place.topic).map(|topic| topic.id);
         let kept = self.kept.get(&letter.place).and_then(Option::as_ref);
-        kept.is_some_and(|kept| kept.contains(&letter.offset))
+        letter.group.is_some()
+            && (letter.topic_id.is_none() || letter.topic_id == id)
+            && kept.is_some_and(|kept| kept.contains(&letter.offset))
+    }
+
+    /// Whether compaction may have removed the record, or the topic may be another one.
+    fn needs_lookup(&self, letter: &Letter) -> bool {
+        let topic = self.topic(&letter.place.topic);
+        letter.topic_id.is_none() || topic.is_some_and(|topic| topic.is_compacted != Some(false))
+    }
+
+    fn may_be_another(&self, letter: &Letter) -> bool {
+        let original = self.original(letter);
+        letter.topic_id.is_none()
+            && letter.copy.is_none()
+            && original.is_some_and(|original| original.timestamp_ms > letter.written_ms)
+    }
+
+    fn original(&self, letter: &Letter) -> Option<&Original> {
+        self.originals.get(&letter.place)?.get(&letter.offset)
+    }
+
+    fn topic(&self, name: &str) -> Option<&Topic> {
+        self.topics.get(name)?.as_ref()
     }
 
     /// The topic that a copy is written to. For consumers that put the record aside it is the one
     /// for another try, which only such consumers read, where there is one.
     pub fn topic_for(&self, letter: &Letter) -> String {
         let topic = &*letter.place.topic;
-        match self.retry_topics.get(topic) {
-            Some(true) if letter.group.is_none() => retry_topic(topic),
-            _ => topic.to_owned(),
+        let retry = retry_topic(topic);
+        if letter.group.is_none() && self.topic(&retry).is_some() {
+            retry
+        } else {
+            topic.to_owned()
         }
+    }
+
+    /// The partition that a queue's copy is written to: a recreated topic may have fewer.
+    pub fn place_for(&self, letter: &Letter) -> Option<TopicPartition> {
+        let place = &letter.place;
+        let partitions = self.topic(&place.topic)?.partitions;
+        let partition = place.partition.checked_rem(partitions)?;
+        Some(TopicPartition::new(place.topic.clone(), partition))
     }
 
     /// Whether the topic has such a partition.
     pub fn has_partition(&self, place: &TopicPartition) -> bool {
-        self.kept.get(place).is_some_and(Option::is_some)
+        let topic = self.topic(&place.topic);
+        topic.is_some_and(|topic| place.partition < topic.partitions)
     }
 }
 
@@ -142,81 +325,43 @@ fn retry_topic(topic: &str) -> String {
     format!("{topic}.retry.1")
 }
 
+async fn ask_topic(admin: &Admin, info: &TopicInfo) -> Result<Topic> {
+    let resource = ConfigResource::Topic(info.name.clone());
+    let is_compacted = match admin.describe_configs(&resource).await {
+        Ok(settings) => {
+            let policy = settings.into_iter().find(|s| s.name == "cleanup.policy");
+            policy.and_then(|policy| Some(policy.value?.contains("compact")))
+        }
+        Err(error) if error.code() == Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED) => None,
+        Err(error) => return Err(error),
+    };
+    Ok(Topic {
+        id: info.id,
+        partitions: info.partitions.len() as i32,
+        is_compacted,
+    })
+}
+
 async fn ask_queue(admin: &Admin, group: &str) -> Result<Queue> {
     if admin.describe_group(group).await?.kind != SHARE {
         return Ok(Queue::Missing);
     }
-    let progress = admin.share_group_progress(group).await?;
-    // Whose offsets were deleted begins anew, and not with what is offered to it.
-    if progress.is_empty() {
-        return Ok(Queue::Missing);
-    }
-    let mut known = progress.values().flatten();
-    let is_able = known.any(|progress| progress.queue.is_some());
-    Ok(if is_able { Queue::Able } else { Queue::Plain })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::super::letter::tests::record;
-    use super::*;
-
-    fn letter(group: Option<&str>, offset: i64, has_copy: bool) -> Letter {
-        let place = TopicPartition::new("orders", 0);
-        let copy = super::super::letter::again(&record(&[], Some("v")), &place);
-        Letter {
-            group: group.map(str::to_owned),
-            place,
-            offset,
-            reason: String::new(),
-            tries: None,
-            written_ms: 0,
-            copy: has_copy.then_some(copy),
+    let mut started = HashSet::new();
+    let mut is_able = false;
+    for (place, progress) in admin.share_group_progress(group).await? {
+        if let Ok(progress) = progress
+            && progress.start.is_some()
+        {
+            is_able |= progress.queue.is_some();
+            started.insert(place);
         }
     }
-
-    #[test]
-    fn the_original_comes_before_a_copy_and_one_queue_before_all() {
-        let queues = [
-            ("able", Queue::Able),
-            ("plain", Queue::Plain),
-            ("missing", Queue::Missing),
-        ];
-        let mut ground = Ground {
-            queues: queues.map(|(name, queue)| (name.to_owned(), queue)).into(),
-            kept: [(TopicPartition::new("orders", 0), Some(10..20))].into(),
-            retry_topics: HashMap::new(),
-            topics: ["orders".to_owned()].into(),
-        };
-        for (group, offset, has_copy, way) in [
-            (Some("able"), 10, true, Way::Again),
-            (Some("able"), 9, true, Way::CopyForQueue),
-            (Some("able"), 9, false, Way::Gone),
-            (Some("able"), 20, false, Way::Gone),
-            (Some("plain"), 10, false, Way::CopyForAll),
-            (Some("plain"), 9, true, Way::CopyForAll),
-            (Some("plain"), 9, false, Way::Gone),
-            (Some("missing"), 10, true, Way::Stay),
-            (None, 9, true, Way::CopyForAll),
-        ] {
-            let letter = letter(group, offset, has_copy);
-            assert_eq!(ground.way(&letter), way, "{group:?} {offset} {has_copy}");
-        }
-        let aside = letter(None, 9, true);
-        assert_eq!(ground.topic_for(&aside), "orders");
-        ground.retry_topics.insert("orders".to_owned(), true);
-        assert_eq!(ground.topic_for(&aside), "orders.retry.1");
-        assert_eq!(ground.topic_for(&letter(Some("plain"), 9, true)), "orders");
-    }
-
-    #[test]
-    fn nothing_comes_back_to_a_topic_that_is_gone() {
-        let ground = Ground {
-            queues: [("able".to_owned(), Queue::Able)].into(),
-            kept: [(TopicPartition::new("orders", 0), None)].into(),
-            ..Ground::default()
-        };
-        assert_eq!(ground.way(&letter(Some("able"), 10, true)), Way::Gone);
-        assert_eq!(ground.way(&letter(None, 10, true)), Way::Gone);
-    }
+    Ok(if started.is_empty() {
+        // A queue whose offsets were deleted starts afresh, and not with the redriven records.
+        Queue::Missing
+    } else if is_able {
+        Queue::Able(started)
+    } else {
+        Queue::Plain
+    })
 }

@@ -1,10 +1,13 @@
 //! A dead letter: which record it stands for, and what it has of it.
 //!
 //! Two forms are known: that of share groups (KIP-1191), whose headers begin with `__dlq.errors.`
-//! and which may have the record's key and value or not; and that of this project's client for
+//! and which may have the record's contents or not; and that of this project's client for
 //! consumer groups, whose headers begin with `dlq.` and which have the whole record.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use tidelog_client::{ConsumerRecord, Header, Record, TopicPartition};
 
 /// What a letter says.
@@ -14,6 +17,8 @@ pub struct Letter {
     pub group: Option<String>,
     /// Where the record was.
     pub place: TopicPartition,
+    /// The ID of that topic. Letters of Kafka, of consumer groups and of older releases have none.
+    pub topic_id: Option<[u8; 16]>,
     pub offset: i64,
     pub reason: String,
     /// How often it was handed out; consumer groups do not say.
@@ -51,50 +56,103 @@ const OF_CONSUMERS: Form = Form {
     group: None,
 };
 
-/// What a copy does not take along: all that share groups say of a letter, and of the client's
-/// headers those about its last try. The others tell its consumers where the record was at first.
-fn stays_behind(header: &Header) -> bool {
-    header.key.starts_with("__dlq.")
-        || ["dlq.reason", "dlq.round", "dlq.due"].contains(&&*header.key)
-}
+const TOPIC_ID: &str = "__dlq.errors.topic.id";
+/// Marks a copy that was redriven for one queue.
+const REDRIVE_GROUP: &str = "__dlq.redrive.group";
+/// The client's headers about the last attempt. Its other headers stay with a copy, and tell
+/// consumers where the record was at first.
+const OF_LAST_ATTEMPT: [&str; 3] = ["dlq.reason", "dlq.round", "dlq.due"];
 
 impl Letter {
     /// None when the record is no dead letter.
     pub fn read(record: &ConsumerRecord) -> Option<Letter> {
-        Letter::in_form(record, &OF_SHARE_GROUPS).or_else(|| Letter::in_form(record, &OF_CONSUMERS))
+        Letter::of_share_group(record).or_else(|| Letter::of_consumer(record))
     }
 
+    fn of_share_group(record: &ConsumerRecord) -> Option<Letter> {
+        let mut letter = Letter::in_form(record, &OF_SHARE_GROUPS)?;
+        let topic_id = text(record, TOPIC_ID).and_then(|id| URL_SAFE_NO_PAD.decode(id).ok());
+        letter.topic_id = topic_id.and_then(|id| id.try_into().ok());
+        // The job's own headers, whatever their names, come before the broker's.
+        let is_first = |header: &Header| header.key == OF_SHARE_GROUPS.topic;
+        let own_count = record.headers.iter().rposition(is_first)?;
+        let (own, added) = record.headers.split_at(own_count);
+        if record.key.is_some() || record.value.is_some() || !own.is_empty() {
+            let added = added.iter().filter(|h| !h.key.starts_with("__dlq."));
+            letter.copy = Some(copy(record, &letter.place, own.iter().chain(added)));
+        }
+        Some(letter)
+    }
+
+    fn of_consumer(record: &ConsumerRecord) -> Option<Letter> {
+        let mut letter = Letter::in_form(record, &OF_CONSUMERS)?;
+        if record.key.is_some() || record.value.is_some() {
+            let headers = record.headers.iter().filter(|header| {
+                !header.key.starts_with("__dlq.") && !OF_LAST_ATTEMPT.contains(&&*header.key)
+            });
+            letter.copy = Some(copy(record, &letter.place, headers));
+        }
+        Some(letter)
+    }
+
+    /// Reads the headers that both forms have.
     fn in_form(record: &ConsumerRecord, form: &Form) -> Option<Letter> {
         let group = match form.group {
             Some(name) => Some(text(record, name)?),
             None => None,
         };
-        let place = TopicPartition::new(text(record, form.topic)?, number(record, form.partition)?);
-        let has_record = record.key.is_some() || record.value.is_some();
         Some(Letter {
-            copy: has_record.then(|| again(record, &place)),
+            place: TopicPartition::new(text(record, form.topic)?, number(record, form.partition)?),
+            topic_id: None,
             offset: number(record, form.offset)?,
             reason: text(record, form.reason).unwrap_or_default(),
             tries: form.tries.and_then(|name| number(record, name)),
             written_ms: record.timestamp_ms,
+            copy: None,
             group,
-            place,
         })
+    }
+
+    /// The [`fingerprint`] of the copy.
+    pub(super) fn fingerprint(&self) -> Option<u64> {
+        let copy = self.copy.as_ref()?;
+        Some(fingerprint(copy.key.as_ref(), copy.value.as_ref()))
+    }
+
+    /// Tells records apart that had the same offset in successive topics of one name.
+    pub(super) fn origin(&self) -> Option<u64> {
+        self.topic_id.map(hash).or_else(|| self.fingerprint())
     }
 }
 
-/// The record to write at `place` so that `record` is there once more.
+/// Identifies a record by its key and value, within this process.
+pub fn fingerprint(key: Option<&Bytes>, value: Option<&Bytes>) -> u64 {
+    hash((key, value))
+}
+
+fn hash(value: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
+}
+
+/// The record to write at `place` so that the original `record` is there once more.
 pub fn again(record: &ConsumerRecord, place: &TopicPartition) -> Record {
     let headers = record.headers.iter();
+    copy(record, place, headers.filter(|h| h.key != REDRIVE_GROUP))
+}
+
+fn copy<'a>(
+    record: &ConsumerRecord,
+    place: &TopicPartition,
+    headers: impl Iterator<Item = &'a Header>,
+) -> Record {
     Record {
         topic: place.topic.clone(),
         partition: Some(place.partition),
         key: record.key.clone(),
         value: record.value.clone(),
-        headers: headers
-            .filter(|header| !stays_behind(header))
-            .cloned()
-            .collect(),
+        headers: headers.cloned().collect(),
         timestamp_ms: None,
     }
 }
@@ -154,6 +212,17 @@ pub(super) mod tests {
         let full = Letter::read(&record(&headers, Some("v"))).unwrap();
         let expected = Record::new("orders", "v").with_partition(2);
         assert_eq!(full.copy, Some(expected.with_header("lang", "en")));
+    }
+
+    #[test]
+    fn a_copy_has_exactly_the_headers_of_the_job() {
+        let own = [("dlq.reason", "own"), ("__dlq.errors.topic", "earlier")];
+        let id = [(TOPIC_ID, "AQEBAQEBAQEBAQEBAQEBAQ")];
+        let headers = [&own[..], &KAFKA, &id].concat();
+        let letter = Letter::read(&record(&headers, None)).unwrap();
+        assert_eq!(letter.topic_id, Some([1; 16]));
+        assert_eq!(&*letter.place.topic, "orders");
+        assert_eq!(letter.copy.unwrap().headers, record(&own, None).headers);
     }
 
     #[test]

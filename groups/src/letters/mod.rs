@@ -10,15 +10,16 @@ mod letter;
 mod report;
 mod scan;
 
+pub use ground::Risk;
 pub use letter::Letter;
 pub use report::{Counts, Report, Row};
 pub use scan::{Choice, Portion, Scan, Stretch};
 
 use crate::boxed;
-use crate::reader::Reach;
+use crate::reader::{Reach, Reader};
 use bring::Bringer;
 use done::Done;
-use ground::{Ground, Way};
+use ground::Ground;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tidelog_client::{Admin, TopicPartition};
@@ -78,6 +79,11 @@ impl Letters {
         })
     }
 
+    /// Also redrives the letters that would be skipped for a [`Risk`].
+    pub fn force(&mut self, force: bool) {
+        self.ground.force = force;
+    }
+
     /// Reads them.
     ///
     /// # Errors
@@ -95,15 +101,21 @@ impl Letters {
     pub async fn plan(&mut self, tell: &mut (dyn FnMut(u64) + Send)) -> Result<Report, Error> {
         let mut report = Report::default();
         let mut done = self.done.clone();
+        let mut reader = Reader::new(&self.reach).await?;
         let mut ground = std::mem::take(&mut self.ground);
         let mut scan = self.scan().await?;
         while let Some(portion) = scan.next().await? {
             let letters = portion.letters.iter().map(|(_, letter)| letter);
-            ground.learn(&self.admin, letters.collect()).await?;
-            for (_, letter) in &portion.letters {
-                report.plan(letter, ground.way(letter), ground.topic_for(letter));
+            let letters = letters.collect();
+            ground.learn(&self.admin, &mut reader, letters).await?;
+            let done = note_idle(&mut done, &portion);
+            for (offset, letter) in &portion.letters {
+                let way = ground.way(letter);
+                report.count(letter, way, ground.topic_for(letter));
+                if way.is_final() {
+                    done.insert(*offset..offset + 1);
+                }
             }
-            note(&mut done, &portion, &portion.letters, &ground);
             tell(report.total());
         }
         drop(scan);
@@ -127,15 +139,15 @@ impl Letters {
         let mut scan = self.scan().await?;
         while let Some(portion) = scan.next().await? {
             for some in portion.letters.chunks(AT_ONCE) {
-                let letters = some.iter().map(|(_, letter)| letter);
-                let letters: Vec<&Letter> = letters
-                    .filter(|letter| self.ground.way(letter) != Way::Stay)
-                    .collect();
-                let outcomes = bringer.bring(&letters).await?;
-                for (letter, outcome) in letters.into_iter().zip(outcomes) {
-                    report.count(letter, outcome);
+                let letters: Vec<&Letter> = some.iter().map(|(_, letter)| letter).collect();
+                let ways = bringer.bring(&letters).await?;
+                let of_partition = note_idle(&mut done, &portion);
+                for ((offset, letter), way) in some.iter().zip(ways) {
+                    report.count(letter, way, self.ground.topic_for(letter));
+                    if way.is_final() {
+                        of_partition.insert(*offset..offset + 1);
+                    }
                 }
-                note(&mut done, &portion, some, &self.ground);
                 commit(&self.admin, &portion.place, &done).await?;
                 tell(report.total());
             }
@@ -144,22 +156,13 @@ impl Letters {
     }
 }
 
-/// These letters are done with, and so is what needs no look again.
-fn note(
-    done: &mut BTreeMap<TopicPartition, Done>,
-    portion: &Portion,
-    letters: &[(i64, Letter)],
-    ground: &Ground,
-) {
+/// Marks the portion's idle offsets as done, and returns the set of its partition.
+fn note_idle<'a>(done: &'a mut BTreeMap<TopicPartition, Done>, portion: &Portion) -> &'a mut Done {
     let done = done.entry(portion.place.clone()).or_default();
     for idle in &portion.idle {
         done.insert(idle.clone());
     }
-    for (offset, letter) in letters {
-        if ground.way(letter) != Way::Stay {
-            done.insert(*offset..offset + 1);
-        }
-    }
+    done
 }
 
 /// What was brought back of each partition of the topic.

@@ -1,7 +1,6 @@
 //! How many dead letters come back, and in which way.
 
-use super::bring::Outcome;
-use super::ground::Way;
+use super::ground::{Risk, Way};
 use super::letter::Letter;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,13 +40,15 @@ pub struct Report {
     pub copied_for_queues: BTreeSet<String>,
     /// Topics to which copies go for all who read them.
     pub copied_for_all: BTreeSet<String>,
-    /// Letters that stay, by queues that are no longer there.
+    /// Letters that stay, by queues that are gone or have not started in the record's partition.
     pub stay: BTreeMap<String, u64>,
+    /// Letters that only a forced redrive returns, by target topic and risk.
+    pub skipped: BTreeMap<(String, Risk), u64>,
 }
 
 impl Report {
     /// Copies go to `topic`.
-    pub(super) fn plan(&mut self, letter: &Letter, way: Way, topic: String) {
+    pub(super) fn count(&mut self, letter: &Letter, way: Way, topic: String) {
         match way {
             Way::Again => self.row(letter).again += 1,
             Way::CopyForQueue => {
@@ -63,15 +64,7 @@ impl Report {
                 let group = letter.group.clone().unwrap_or_default();
                 *self.stay.entry(group).or_default() += 1;
             }
-        }
-    }
-
-    pub(super) fn count(&mut self, letter: &Letter, outcome: Outcome) {
-        let row = self.row(letter);
-        match outcome {
-            Outcome::Again => row.again += 1,
-            Outcome::Copied => row.copied += 1,
-            Outcome::Gone => row.gone += 1,
+            Way::Skip(risk) => *self.skipped.entry((topic, risk)).or_default() += 1,
         }
     }
 

@@ -34,6 +34,9 @@ pub struct Portion {
     pub idle: Vec<Range<i64>>,
 }
 
+/// A record's offset and its [origin](Letter::origin).
+type RecordId = (i64, Option<u64>);
+
 /// Reads from beginning to end once.
 pub struct Scan<'a> {
     choice: &'a Choice,
@@ -43,7 +46,7 @@ pub struct Scan<'a> {
     left: Vec<(TopicPartition, Range<i64>)>,
     is_assigned: bool,
     /// Letters may be there twice: a broker that dies may write one again.
-    seen: HashMap<(Option<String>, TopicPartition), HashSet<i64>>,
+    seen: HashMap<(Option<String>, TopicPartition), HashSet<RecordId>>,
     taken: u64,
     /// Where there were enough in the middle of what was read.
     stopped: Option<(TopicPartition, i64)>,
@@ -194,7 +197,8 @@ impl<'a> Scan<'a> {
                 continue;
             };
             let of = (letter.group.clone(), letter.place.clone());
-            if self.seen.entry(of).or_default().insert(letter.offset) {
+            let id = (letter.offset, letter.origin());
+            if self.seen.entry(of).or_default().insert(id) {
                 self.taken += 1;
                 portion.letters.push((record.offset, letter));
             } else {

@@ -1,21 +1,31 @@
-//! Dead letters as records: headers that say which record was given up and why, and its key and
-//! value where the group wants a copy. Names and texts are Kafka's (KIP-1191).
+//! Dead letters as records: headers that say which record was given up and why, and its key,
+//! value and headers where the group wants a copy. Names and texts are Kafka's (KIP-1191). Kafka has
+//! no `__dlq.errors.topic.id`, and does not copy headers.
+//!
+//! The record's own headers come first. A redrive relies on that to tell them from the broker's.
 
+use super::redrive::GROUP_HEADER;
 use crate::shares::Dead;
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use std::collections::HashMap;
 use std::ops::Deref;
-use tidelog_storage::batch::{BatchBuilder, BatchHeader, for_each_record, rebuild};
+use tidelog_storage::batch::{BatchBuilder, BatchHeader, RecordView, for_each_record, rebuild};
 use tidelog_storage::compression::Compression;
 use tidelog_storage::log::GivenUp;
+use uuid::Uuid;
 
 /// What a record takes beside its key, its value, and its headers' names and values; at most.
 const FRAMING_BYTES: usize = 128;
+/// The two lengths of a copied header, at most.
+const HEADER_FRAMING_BYTES: usize = 10;
 
 /// Where the records are that were given up, and by whom.
 #[derive(Debug, Clone, Copy)]
 pub struct Origin<'a> {
     pub topic: &'a str,
+    pub topic_id: Uuid,
     pub partition: i32,
     pub group: &'a str,
 }
@@ -80,9 +90,10 @@ fn push(
     batch: &mut BatchBuilder,
     origin: Origin<'_>,
     record: &Dead,
-    (key, value): &Copy,
+    copy: &Copy,
     joined_bytes: usize,
 ) -> bool {
+    let topic_id = URL_SAFE_NO_PAD.encode(origin.topic_id);
     let partition = origin.partition.to_string();
     let offset = record.offset.to_string();
     let deliveries = record.deliveries.to_string();
@@ -93,15 +104,18 @@ fn push(
         ("__dlq.errors.group", origin.group),
         ("__dlq.errors.delivery.count", &deliveries),
         ("__dlq.errors.message", reason(record.reason)),
+        ("__dlq.errors.topic.id", &topic_id),
     ];
     let of_headers = headers.iter().map(|(name, value)| name.len() + value.len());
-    let of_copy = [key, value].into_iter().flatten().map(Vec::len);
-    let bytes = FRAMING_BYTES + of_headers.chain(of_copy).sum::<usize>();
+    let bytes = FRAMING_BYTES + of_headers.sum::<usize>() + copy.bytes();
     if !batch.is_empty() && batch.len() + bytes > joined_bytes {
         return false;
     }
     let headers = headers.map(|(name, value)| (name.as_bytes(), Some(value.as_bytes())));
-    batch.push_with_headers(key.as_deref(), value.as_deref(), &headers);
+    let own = copy.headers.iter();
+    let own = own.map(|(name, value)| (name.as_slice(), value.as_deref()));
+    let headers: Vec<_> = own.chain(headers).collect();
+    batch.push_with_headers(copy.key.as_deref(), copy.value.as_deref(), &headers);
     true
 }
 
@@ -127,8 +141,36 @@ fn compressed(batch: Bytes, codec: Compression, bytes_max: usize) -> Bytes {
     smaller.map_or(batch, Bytes::from)
 }
 
-/// A record's key and value.
-type Copy = (Option<Vec<u8>>, Option<Vec<u8>>);
+/// The contents of a record.
+#[derive(Default)]
+struct Copy {
+    key: Option<Vec<u8>>,
+    value: Option<Vec<u8>>,
+    headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+}
+
+impl Copy {
+    fn of(record: &RecordView<'_>) -> Copy {
+        let headers = record.headers().unwrap_or_default().into_iter();
+        // An earlier redrive added this header; it is not part of the job.
+        let headers = headers.filter(|(name, _)| *name != GROUP_HEADER);
+        let headers = headers.map(|(name, value)| (name.to_vec(), value.map(<[u8]>::to_vec)));
+        Copy {
+            key: record.key.map(<[u8]>::to_vec),
+            value: record.value.map(<[u8]>::to_vec),
+            headers: headers.collect(),
+        }
+    }
+
+    /// Its uncompressed size in a batch, at most.
+    fn bytes(&self) -> usize {
+        let length = |part: &Option<Vec<u8>>| part.as_ref().map_or(0, Vec::len);
+        let headers = self.headers.iter();
+        let headers =
+            headers.map(|(name, value)| HEADER_FRAMING_BYTES + name.len() + length(value));
+        length(&self.key) + length(&self.value) + headers.sum::<usize>()
+    }
+}
 
 /// Copies of those records of one batch that were given up.
 #[derive(Default)]
@@ -168,10 +210,9 @@ impl Copies {
                 cut_at = Some(record.offset);
                 return false;
             }
-            let copy = [record.key, record.value].map(|part| part.map(<[u8]>::to_vec));
-            bytes += copy.iter().flatten().map(Vec::len).sum::<usize>();
-            let [key, value] = copy;
-            copies.records.insert(record.offset, (key, value));
+            let copy = Copy::of(&record);
+            bytes += copy.bytes();
+            copies.records.insert(record.offset, copy);
             true
         });
         copies.are_cut = cut_at.is_some();
@@ -188,6 +229,7 @@ mod tests {
 
     const ORIGIN: Origin<'static> = Origin {
         topic: "jobs",
+        topic_id: Uuid::from_u128(5),
         partition: 3,
         group: "workers",
     };
@@ -268,6 +310,7 @@ mod tests {
             ["__dlq.errors.group", "workers"],
             ["__dlq.errors.delivery.count", "5"],
             ["__dlq.errors.message", "Offset rejected by client."],
+            ["__dlq.errors.topic.id", "AAAAAAAAAAAAAAAAAAAABQ"],
         ];
         assert_eq!(seen, expected);
     }

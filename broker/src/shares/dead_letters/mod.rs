@@ -288,6 +288,7 @@ fn write_letters(
     };
     let origin = Origin {
         topic: &from.name,
+        topic_id: from.id,
         partition: source.partition,
         group: &source.group,
     };

@@ -4,7 +4,7 @@
 use tidelog_storage::batch::{BatchHeader, for_each_record};
 
 /// Names the group. All records of a batch that [`BatchHeader::is_for_one_group`] are for the same.
-const GROUP_HEADER: &[u8] = b"__dlq.redrive.group";
+pub const GROUP_HEADER: &[u8] = b"__dlq.redrive.group";
 
 /// Whether `group` is to take no notice of the records of `batch`. Ordinary batches are told from
 /// these by their header alone.

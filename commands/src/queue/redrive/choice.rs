@@ -75,6 +75,7 @@ mod tests {
         let letter = Letter {
             group: Some("jobs".to_owned()),
             place: TopicPartition::new("orders", 1),
+            topic_id: None,
             offset: 17,
             reason: "Timeout of the bank".to_owned(),
             tries: None,

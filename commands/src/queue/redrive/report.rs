@@ -45,11 +45,16 @@ pub fn print(report: &Report, letters: &str, executed: bool, json: bool) -> Resu
     }
     for (group, count) in &report.stay {
         eprintln!(
-            "tidelog: {count} letters stay, as queue {group:?} is gone, or has not begun; a \
-             member makes it, such as `tidelog queue take {group} --topic TOPIC`"
+            "tidelog: {count} dead letters stay, because queue {group:?} is gone or has not \
+             started in their partitions; start a worker, then redrive again"
         );
     }
-    if json {
+    for ((topic, risk), count) in &report.skipped {
+        let why = plain(&risk.explain(topic));
+        eprintln!("tidelog: skipping {count} dead letters: {why}; --force redrives them anyway");
+    }
+    let is_any_left = !report.stay.is_empty() || !report.skipped.is_empty();
+    if json || (report.rows.is_empty() && is_any_left) {
         return Ok(());
     }
     if report.rows.is_empty() {

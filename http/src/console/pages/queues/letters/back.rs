@@ -41,6 +41,10 @@ struct Page {
 }
 
 impl Page {
+    fn is_forced(&self) -> bool {
+        Chosen::read(&self.given).force
+    }
+
     fn names(&self, topics: &BTreeSet<String>) -> String {
         let topics: Vec<&str> = topics.iter().map(String::as_str).collect();
         topics.join(", ")
@@ -89,7 +93,7 @@ async fn bring_of_topic(
 async fn ask(visit: Visit, source: Source, given: Given) -> Result<Response> {
     let chosen = Chosen::read(&given);
     if chosen.is_empty() {
-        return Ok(visit.not_done(&source.address, "Choose at least one letter."));
+        return Ok(visit.not_done(&source.address, "Select at least one dead letter."));
     }
     let admin = visit.admin().await?;
     let planned = match find(&visit, &admin, (&source, &chosen)).await {
@@ -101,7 +105,7 @@ async fn ask(visit: Visit, source: Source, given: Given) -> Result<Response> {
         Err(error) => return Ok(visit.not_done(&source.address, told(&error))),
     };
     let page = Page {
-        frame: visit.frame(source.section(), "Bring dead letters back"),
+        frame: visit.frame(source.section(), "Redrive dead letters"),
         source,
         given,
         report,
@@ -112,7 +116,7 @@ async fn ask(visit: Visit, source: Source, given: Given) -> Result<Response> {
 async fn bring(visit: Visit, source: Source, given: &Given) -> Result<Response> {
     let chosen = Chosen::read(given);
     if chosen.is_empty() {
-        return Ok(visit.not_done(&source.address, "Choose at least one letter."));
+        return Ok(visit.not_done(&source.address, "Select at least one dead letter."));
     }
     let admin = visit.admin().await?;
     let found = find(&visit, &admin, (&source, &chosen)).await;
@@ -128,7 +132,7 @@ async fn bring(visit: Visit, source: Source, given: &Given) -> Result<Response> 
     Ok(match brought {
         Ok(report) => visit.done(&source.address, summary(&report)),
         Err(error) => {
-            let text = format!("Not all letters are brought back: {}", told(&error));
+            let text = format!("Not all dead letters were redriven: {}", told(&error));
             visit.not_done(&source.address, text)
         }
     })
@@ -141,18 +145,21 @@ async fn find(
 ) -> Result<Letters, Error> {
     let topic = source.topic.as_deref().unwrap_or_default();
     let choice = chosen.of(source.queue.clone(), topic);
-    Letters::find(admin, reach(visit), topic, choice).await
+    let mut letters = Letters::find(admin, reach(visit), topic, choice).await?;
+    letters.force(chosen.force);
+    Ok(letters)
 }
 
 fn summary(report: &Report) -> String {
     let back = report.back();
     let gone = report.total() - back;
-    let mut text = match back {
-        1 => "1 record is back.".to_owned(),
-        _ => format!("{} are back.", counted(back, "record")),
-    };
+    let mut text = format!("Redrove {}.", counted(back, "record"));
     if gone > 0 {
         text += &format!(" {} had no copy left.", count(gone));
+    }
+    let left: u64 = report.skipped.values().chain(report.stay.values()).sum();
+    if left > 0 {
+        text += &format!(" Skipped {}.", counted(left, "dead letter"));
     }
     text
 }

@@ -18,6 +18,8 @@ pub struct Chosen {
     pub reason: String,
     /// All are meant. Without a word nothing is: an empty choice is a slip.
     pub all: bool,
+    /// Also redrive letters that could harm other records.
+    pub force: bool,
 }
 
 /// Reads `PARTITION:OFFSET`.
@@ -34,6 +36,7 @@ impl Chosen {
             match &**field {
                 "letter" => chosen.letters.extend(own(value)),
                 "reason" => chosen.reason = value.trim().to_owned(),
+                "force" => chosen.force = value == "yes",
                 "all" => chosen.all = value == "yes",
                 _ => {}
             }
@@ -98,6 +101,7 @@ mod tests {
         Letter {
             group: Some(queue.to_owned()),
             place: TopicPartition::new("jobs", 0),
+            topic_id: None,
             offset: 1,
             reason: reason.to_owned(),
             tries: None,
