@@ -99,6 +99,23 @@ groups:
           summary: "Group {{ $labels.group }} is {{ $value | humanize }} records behind, and more each minute"
           description: "`tidelog group describe {{ $labels.group }}` shows in which partitions."
 
+      # A partition's count moves with its leadership, which increase() would take for a new loss.
+      - record: tidelog:share_group_lost:sum
+        expr: sum by (job, group, topic) (tidelog_share_group_done_total{how="lost"})
+
+      - alert: TidelogQueueJobsLost
+        expr: >-
+          tidelog:share_group_lost:sum
+          - (max_over_time(tidelog:share_group_lost:sum[6h] offset 30m) or 0 * tidelog:share_group_lost:sum)
+          > 0
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $value | humanize }} jobs of {{ $labels.topic }} were deleted before {{ $labels.group }} processed them"
+          description: >-
+            Retention or DeleteRecords removed unprocessed records. Raise the topic's retention.ms and
+            retention.bytes, and add workers. `tidelog queue describe {{ $labels.group }}` shows the backlog.
+
       - alert: TidelogDeadLetters
         expr: sum by (job, group, topic) (increase(tidelog_share_group_dead_letters_total[10m])) > 0
         labels: {severity: ticket}
