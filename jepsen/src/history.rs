@@ -116,6 +116,8 @@ pub enum Op {
         lock_ms: u64,
         records: BTreeMap<Key, Vec<(i64, Settled)>>,
     },
+    /// A member closes its share session, which may take back deliveries of unacknowledged records.
+    CloseSession { session: u64 },
     /// Members have asked for more of this key for longer than any lock lasts, and there was none.
     Drained { group: String, key: Key },
     /// All dead letters of a group, at the end of the run; it gives records up after `limit`

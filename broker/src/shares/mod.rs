@@ -11,12 +11,13 @@
 //!
 //! [`sessions`] knows which member reads what, and hands out from its queues. `opening` keeps the
 //! queues that are in memory, `beginning` says where a group's first one begins, `delay` how long it
-//! waits for new records. What is given up becomes one of the [`dead_letters`].
+//! waits for new records, and `isolation` separates records that may crash a consumer. What is given up becomes one of the [`dead_letters`].
 
 mod beginning;
 pub mod dead_letters;
 mod delay;
 mod in_hand;
+mod isolation;
 mod opening;
 mod queue;
 pub mod sessions;
@@ -210,8 +211,7 @@ impl Shares {
         Err(ShareError::Lost)
     }
 
-    /// How the queues are of all groups in the partitions that this broker leads, as far as that is
-    /// in memory.
+    /// How the queues are of all groups in the partitions that this broker leads.
     pub fn statuses(self: &Arc<Self>) -> Vec<(Source, QueueStatus)> {
         let image = self.cluster.metadata.load_full();
         let mut all = Vec::new();
@@ -222,7 +222,7 @@ impl Shares {
                 };
                 for group in found.partition.log().share_groups() {
                     if let Ok(Some(queue)) = self.find(topic, index, &group) {
-                        all.push((queue.source().clone(), queue.standing()));
+                        all.push((queue.source().clone(), queue.status()));
                     }
                 }
             }
@@ -266,8 +266,8 @@ impl Shares {
         // Without it nobody knows of any group.
         let groups = ensure(&self.cluster, CONSUMER_OFFSETS).await;
         groups.map_err(|_| ShareError::Lost)?;
-        // A partition that is new to a topic of the group has nothing that it was not to have,
-        // however much came before its members knew of it.
+        // All records of a partition that is newer than the subscription are for the group, even
+        // those written before its members learned of the partition.
         let reset = match begins_at_zero(&self.groups, group, topic.id, index).await {
             Ok(true) => Beginning::Earliest,
             Ok(false) => {

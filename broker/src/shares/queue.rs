@@ -10,6 +10,7 @@
 mod ahead;
 mod aside;
 mod asks;
+mod backlog;
 mod batches;
 mod clock;
 mod committed;
@@ -28,6 +29,7 @@ pub use committed::Committed;
 pub use line::{InLine, Waiting};
 
 use super::dead_letters::Source;
+use super::isolation::{self, Suspects};
 use super::{ShareError, Shares};
 use crate::clock::now_ms;
 use crate::cluster::Cluster;
@@ -208,6 +210,7 @@ impl Queue {
                 let acquired = Acquired {
                     records: batches.take(&out.batches),
                     ranges: out.ranges,
+                    is_isolated: out.is_isolated,
                 };
                 return Ok(Some((acquired, committed)));
             }
@@ -227,9 +230,18 @@ impl Queue {
         self.change(|state, rules, now| state.answer(member, all, rules, now))
     }
 
-    /// Takes back all that `member` has: its session is over.
+    /// Releases the records of a `member` whose session was lost.
     pub fn release(self: &Arc<Self>, member: &str) -> BoxFuture<'static, Result<(), ShareError>> {
         self.change(|state, rules, now| Ok(state.release(member, rules, now)))
+    }
+
+    /// Releases the records of a `member` that has closed its session.
+    pub fn close(self: &Arc<Self>, member: &str) -> BoxFuture<'static, Result<(), ShareError>> {
+        self.change(|state, rules, now| Ok(state.close(member, rules, now)))
+    }
+
+    pub(super) fn suspects(&self, member: &str) -> Suspects {
+        self.state.lock().suspects(member, || self.rules())
     }
 
     /// Offers records once more that the group is done with: those that the log has lost.
@@ -497,5 +509,6 @@ impl Queue {
 fn rules(place: &Place) -> Rules {
     let version = place.cluster.metadata.load().feature_level(SHARE_VERSION);
     let group = place.cluster.settings().group(&place.source.group);
-    Rules::of(&group, version >= FIRST_WITH_DEAD_LETTERS)
+    let stagger_ms = isolation::stagger_ms(&place.cluster);
+    Rules::of(&group, version >= FIRST_WITH_DEAD_LETTERS, stagger_ms)
 }

@@ -16,6 +16,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 pub use super::in_hand::Place;
 
@@ -51,6 +52,7 @@ pub struct ShareSession<C = Connection> {
     key: Key,
     /// Later ones have higher numbers.
     number: u64,
+    opened: Instant,
     state: Mutex<State<C>>,
     over: watch::Sender<bool>,
     hands: Arc<Hands>,
@@ -76,6 +78,10 @@ impl<C> ShareSession<C> {
 
     pub fn member(&self) -> &Arc<str> {
         &self.key.member
+    }
+
+    pub fn opened(&self) -> Instant {
+        self.opened
     }
 
     /// Its partitions, in the order in which they are asked for records.
@@ -219,6 +225,7 @@ impl<C> Sessions<C> {
         let session = Arc::new(ShareSession {
             key: key.clone(),
             number: self.last_number.fetch_add(1, Ordering::Relaxed) + 1,
+            opened: Instant::now(),
             state: Mutex::new(State {
                 epoch: following(FIRST_EPOCH),
                 connection: Arc::downgrade(asker.connection),

@@ -124,13 +124,13 @@ async fn each_acknowledgement_does_what_it_says() -> Result<()> {
     ann.epoch = LAST;
     let (_, error) = ann.acknowledge(vec![said(4, 5, ACCEPT)]).await?;
     ensure!(error == 0, "{error}");
-    expect(&ben.fetch(Vec::new()).await?, &[(7, 7, 2), (9, 9, 2)])?;
+    expect(&ben.fetch(Vec::new()).await?, &[(7, 7, 2), (9, 9, 1)])?;
 
     let (_, page) = http_get(cluster.broker(1).http, "/metrics").await?;
     for line in [
         "tidelog_share_group_lag{group=\"g\",topic=\"jobs\"} 3\n",
         "tidelog_share_group_in_flight{group=\"g\",topic=\"jobs\"} 3\n",
-        "tidelog_share_group_redeliveries_total{group=\"g\",topic=\"jobs\"} 5\n",
+        "tidelog_share_group_redeliveries_total{group=\"g\",topic=\"jobs\"} 4\n",
         "tidelog_share_group_done_total{group=\"g\",topic=\"jobs\",how=\"acknowledged\"} 6\n",
         "tidelog_share_group_done_total{group=\"g\",topic=\"jobs\",how=\"rejected\"} 1\n",
     ] {

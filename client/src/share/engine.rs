@@ -104,6 +104,10 @@ impl Engine {
         }
         let deadline = Instant::now() + CLOSE_LIMIT.min(self.cluster.config().call_timeout);
         self.ready.clear();
+        // The application has seen the remaining records, so their deliveries count.
+        for session in self.sessions.values() {
+            session.book.ledger.lock().release_all(Instant::now());
+        }
         self.assignment.clear();
         self.plan();
         while !self.sessions.is_empty() {

@@ -136,6 +136,13 @@ impl Job {
         self.say(Word::Renew)
     }
 
+    /// Leaves a prefetched job to be released with the session. Unlike an explicit release, that
+    /// does not count as a failed delivery.
+    pub(super) fn leave_to_session(self) {
+        self.said.store(true, Ordering::Relaxed);
+        self.book.ledger.lock().forget(self.entry);
+    }
+
     /// Says who renews the lock. False when there is none any more.
     pub(super) fn entrust(&self, care: Care) -> bool {
         let mut ledger = self.book.ledger.lock();

@@ -154,6 +154,27 @@ impl Ledger {
         held.map(|held| held.care = care).is_some()
     }
 
+    /// Stops tracking a record without acknowledging it.
+    pub(super) fn forget(&mut self, (place, offset, ticket): (Place, i64, u64)) {
+        if self.held(place, offset, ticket).is_some()
+            && let Some(page) = self.pages.get_mut(&place)
+        {
+            page.held.remove(&offset);
+        }
+    }
+
+    /// Releases every record that is still acquired.
+    pub(super) fn release_all(&mut self, now: Instant) {
+        let mut entries = Vec::new();
+        for (place, page) in &self.pages {
+            let held = page.held.iter();
+            entries.extend(held.map(|(offset, held)| (*place, *offset, held.ticket)));
+        }
+        for entry in entries {
+            self.say(entry, Word::Release, now, None);
+        }
+    }
+
     fn held(&mut self, place: Place, offset: i64, ticket: u64) -> Option<&mut Held> {
         let held = self.pages.get_mut(&place)?.held.get_mut(&offset)?;
         (held.ticket == ticket).then_some(held)

@@ -127,10 +127,10 @@ impl Ready {
         self.closing.load(Ordering::Relaxed)
     }
 
-    /// Lets go of what nobody has taken.
+    /// Drops the jobs that the application has not taken; the session is about to close.
     pub(super) fn clear(&self) {
         let jobs = std::mem::take(&mut self.state.lock().jobs);
-        drop(jobs);
+        jobs.into_iter().for_each(Job::leave_to_session);
     }
 
     /// Nothing will come any more.

@@ -42,6 +42,8 @@ struct Queue {
     epoch: i32,
     lock: Duration,
     renewals: usize,
+    /// The offsets that were released explicitly.
+    released: Vec<i64>,
     /// What the next request is refused with.
     refuses: Option<ErrorCode>,
     has_left: bool,
@@ -55,6 +57,7 @@ impl Queue {
             epoch: 0,
             lock: Duration::from_secs(30),
             renewals: 0,
+            released: Vec::new(),
             refuses: None,
             has_left: false,
         }
@@ -120,7 +123,10 @@ impl Queue {
                 }
                 *state = match batch.acknowledge_types[..] {
                     [1] => State::Done,
-                    [2] => State::Free,
+                    [2] => {
+                        self.released.push(offset);
+                        State::Free
+                    }
                     [3] => State::Rejected,
                     [4] => {
                         self.renewals += 1;
@@ -223,6 +229,21 @@ async fn consumer(queue: Queue) -> (ShareConsumer, Arc<Mutex<Queue>>, Errors) {
 async fn next(consumer: &ShareConsumer) -> Job {
     let next = timeout(LIMIT, consumer.next()).await;
     next.expect("a job in time").unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn closing_releases_only_the_jobs_that_the_application_took() {
+    let (consumer, queue, _) = consumer(Queue::new(200)).await;
+    // A quick consumer prefetches.
+    for _ in 0..40 {
+        drop(next(&consumer).await.ack());
+    }
+    let taken = next(&consumer).await;
+    consumer.close().await;
+    let queue = queue.lock();
+    assert_eq!(queue.released, [taken.offset]);
+    let prefetched = &queue.records[taken.offset as usize + 1];
+    assert_eq!(*prefetched, (State::Free, 1));
 }
 
 #[tokio::test(start_paused = true)]

@@ -5,7 +5,7 @@
 //! duration after the question was sent; and only if the member's session is known to have lived
 //! on, as a broker gives back what the members of broken connections had.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use super::Anomaly;
 use crate::history::{Event, History, Key, Kind, Op, ProcessId, Settled, Taken};
@@ -30,6 +30,8 @@ struct HandOut {
     until_ms: u64,
     /// The member has said what becomes of it.
     is_settled: bool,
+    /// The broker has confirmed that acknowledgement.
+    is_confirmed: bool,
 }
 
 #[derive(Default)]
@@ -56,6 +58,8 @@ struct Queues<'a> {
     sessions: HashMap<ProcessId, u64>,
     /// The last question of each session that was answered.
     lived: HashMap<u64, usize>,
+    /// Sessions that their members have tried to close.
+    closed: HashSet<u64>,
     /// Two members have one record, if the session of the first has lived past this.
     suspected: Vec<(u64, usize, Anomaly)>,
     found: Vec<Anomaly>,
@@ -72,6 +76,10 @@ pub fn hand_outs(history: &History) -> Vec<Anomaly> {
         let (session, at_ms, is_take) = match event.op {
             Op::Take { session, at_ms, .. } => (session, at_ms, true),
             Op::Settle { session, at_ms, .. } => (session, at_ms, false),
+            Op::CloseSession { session } => {
+                queues.closed.insert(session);
+                continue;
+            }
             _ => continue,
         };
         let now = Moment { at, at_ms };
@@ -137,6 +145,7 @@ impl<'a> Queues<'a> {
                         }
                         (Settled::Renew, ..) => {}
                         (_, Kind::Invoke, Some(held)) => held.is_settled = true,
+                        (Settled::Release, Kind::Ok, Some(held)) => held.is_confirmed = true,
                         (Settled::Accept | Settled::Reject, Kind::Ok, _) => {
                             record.done.get_or_insert(now.at);
                         }
@@ -169,7 +178,11 @@ impl<'a> Queues<'a> {
             let since = answer.answered.at;
             self.suspected.push((first.session, since, anomaly));
         }
-        let most = before.map(|before| before.deliveries).max();
+        let counted = before.map(|before| {
+            let is_returned = !before.is_confirmed && self.closed.contains(&before.session);
+            before.deliveries - i64::from(is_returned)
+        });
+        let most = counted.max();
         if let Some(from) = most.filter(|most| *most >= taken.deliveries) {
             self.found.push(Anomaly::DeliveriesWentBack {
                 group: group.clone(),
@@ -194,6 +207,7 @@ impl<'a> Queues<'a> {
             answered: answer.answered.at,
             until_ms: answer.asked.at_ms + answer.lock_ms,
             is_settled: false,
+            is_confirmed: false,
         });
     }
 }
@@ -289,6 +303,17 @@ mod tests {
         story.settle(1, Kind::Ok, 7, Settled::Accept, 210, 250);
         story.answer(2, 300, &[(7, 2)]);
         assert_eq!(names(&story), Vec::<String>::new());
+    }
+
+    #[test]
+    fn a_closed_session_takes_back_one_delivery_at_most() {
+        for (second, expected) in [(2, &[][..]), (1, &["deliveries-went-back"])] {
+            let mut story = Story::default();
+            story.take(1, 100, 150, &[(7, 2)]);
+            story.close(1);
+            story.take(2, 300, 350, &[(7, second)]);
+            assert_eq!(names(&story), expected, "{second}");
+        }
     }
 
     #[test]

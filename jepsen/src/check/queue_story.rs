@@ -31,6 +31,13 @@ impl Story {
         self.sessions.remove(&process);
     }
 
+    pub fn close(&mut self, process: ProcessId) {
+        let session = self.session(process);
+        let op = Op::CloseSession { session };
+        self.history.push(process, Kind::Info, op);
+        self.reconnect(process);
+    }
+
     pub fn sent(&mut self, offset: i64) {
         self.history.send_ok(0, KEY, 100 + offset as u64, offset);
     }

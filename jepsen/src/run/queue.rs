@@ -348,6 +348,8 @@ impl Member {
     /// Whether the broker has heard it.
     async fn leave(&mut self, session: ShareSession, number: u64, say: &Said) -> bool {
         self.settled(number, Kind::Invoke, say, 0);
+        let close = Op::CloseSession { session: number };
+        self.client.event(Kind::Info, close);
         let answer = timeout(ANSWER_LIMIT, session.close(say)).await;
         self.is_answered(number, say, answer.context("no answer in time").flatten())
     }

@@ -131,6 +131,7 @@ impl Queue {
         Ok(Some(Acquired {
             records: batches.take(&all),
             ranges,
+            is_isolated: false,
         }))
     }
 }

@@ -10,7 +10,8 @@ pub struct Appetite {
     /// Never more records than that, even where a batch has more.
     pub strictly: bool,
     pub bytes: usize,
-    /// One batch is read even where it is larger.
+    /// The response is still empty: one batch is read even if it is larger, and records that must
+    /// be alone in a response may be acquired.
     pub at_least_one: bool,
 }
 
@@ -21,6 +22,8 @@ pub struct Acquired {
     pub records: Vec<Slice>,
     /// In order, without overlaps.
     pub ranges: Vec<AcquiredRange>,
+    /// These records have failed repeatedly, so the response must contain no others.
+    pub is_isolated: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,7 +59,7 @@ pub struct Acknowledgement {
 pub struct QueueStatus {
     pub start: i64,
     pub leader_epoch: i32,
-    /// Records from the start on that nobody is done with.
+    /// Deliverable records that are neither acknowledged nor archived.
     pub lag: i64,
     pub in_flight: usize,
     pub tried: usize,

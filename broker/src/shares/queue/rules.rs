@@ -20,11 +20,13 @@ pub struct Rules {
     pub committed: bool,
     /// What is given up becomes a dead letter.
     pub dead_letters: bool,
+    /// This broker's [stagger](crate::shares::isolation) of final deliveries.
+    pub stagger_ms: i64,
 }
 
 impl Rules {
     /// `dead_letters`: whether the cluster knows them.
-    pub fn of(group: &GroupValues, dead_letters: bool) -> Rules {
+    pub fn of(group: &GroupValues, dead_letters: bool, stagger_ms: i64) -> Rules {
         let topic = &group.errors_deadletterqueue_topic_name;
         Rules {
             deliveries_max: u16::try_from(group.share_delivery_count_limit).ok(),
@@ -35,12 +37,18 @@ impl Rules {
             renews: group.share_renew_acknowledge_enable,
             committed: group.share_isolation_level == "read_committed",
             dead_letters: dead_letters && !topic.is_empty(),
+            stagger_ms,
         }
     }
 
     /// Whether a record that was handed out so often is given up when it comes back.
     pub fn is_last(&self, deliveries: u16) -> bool {
         self.deliveries_max.is_some_and(|max| deliveries >= max)
+    }
+
+    /// Whether this delivery of a record is the last of several.
+    pub fn is_final_retry(&self, delivery: u16) -> bool {
+        delivery > 1 && self.is_last(delivery)
     }
 
     /// Until when a record waits that comes back after so many deliveries; 0: not at all.
@@ -63,7 +71,7 @@ impl Rules {
     /// back, and must not take its neighbours with it (KAFKA-17541): from half the limit on there
     /// are half as many each time, and at the last delivery each comes alone.
     pub fn together(&self, batch: u64, delivery: u16) -> Option<u64> {
-        if self.is_last(delivery) && delivery > 1 {
+        if self.is_final_retry(delivery) {
             return Some(1);
         }
         let max = self.deliveries_max;
@@ -83,6 +91,7 @@ pub(super) const DEFAULT: Rules = Rules {
     renews: true,
     committed: false,
     dead_letters: false,
+    stagger_ms: 0,
 };
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use tidelog_storage::log::{
 };
 
 mod hand_out;
+mod release;
 #[cfg(test)]
 mod tests;
 
@@ -41,6 +42,8 @@ pub struct State {
     pausing: Spans<u64>,
     /// No pause ends before.
     pauses_end: u64,
+    /// Records whose latest finished delivery ended without an acknowledgement.
+    abandoned: Spans<()>,
     /// Everything before it that was not done with is lost: the log begins there, or further on.
     log_start: i64,
     delay: Delay,
@@ -68,6 +71,7 @@ impl State {
             ready: Spans::default(),
             pausing: Spans::default(),
             pauses_end: u64::MAX,
+            abandoned: Spans::default(),
             delay: Delay::default(),
             delayed: None,
         };
@@ -102,6 +106,7 @@ impl State {
         self.locks.cut_below(start);
         self.ready.cut_below(start);
         self.pausing.cut_below(start);
+        self.abandoned.cut_below(start);
     }
 
     fn note(&mut self, run: &Run, rules: &Rules, now: Moment) {
@@ -119,36 +124,16 @@ impl State {
             ShareState::Tried { not_before_ms, .. } => {
                 // Another leader's clock may have said so, or this one's before it was set.
                 let left = not_before_ms.saturating_sub(now.wall_ms);
-                let pause_end = now.run_ms + left.clamp(0, rules.pause_max()) as u64;
+                let pause_max = rules.pause_max().saturating_add(rules.stagger_ms);
+                let pause_end = now.run_ms + left.clamp(0, pause_max) as u64;
                 pause = Some(pause_end);
                 self.pauses_end = self.pauses_end.min(pause_end);
             }
-            _ => {}
+            _ => self.abandoned.set(run.first, run.last, None),
         }
         self.locks.set(run.first, run.last, lock);
         self.ready.set(run.first, run.last, ready);
         self.pausing.set(run.first, run.last, pause);
-    }
-
-    /// Gives back what members have had for too long.
-    pub fn end_locks(&mut self, rules: &Rules, now: Moment) -> ShareStep {
-        let mut draft = Draft::default();
-        if self.locks_end > now.run_ms {
-            return draft.0;
-        }
-        self.locks_end = u64::MAX;
-        for (first, last, end) in self.locks.iter() {
-            if *end > now.run_ms {
-                self.locks_end = self.locks_end.min(*end);
-                continue;
-            }
-            for (first, last, state) in self.progress.within(first, last) {
-                if let ShareState::Held { deliveries, .. } = state {
-                    draft.give_back((first, last), *deliveries, rules, now);
-                }
-            }
-        }
-        draft.0
     }
 
     /// Offers what has waited for long enough. True where there is something to hand out that was
@@ -288,6 +273,9 @@ impl State {
     ) -> Result<ShareStep, ShareError> {
         let answer = self.acknowledge(member, all, rules, now)?;
         self.renew(&answer.renewed, now.run_ms + rules.lock_ms);
+        for run in &answer.step.runs {
+            self.abandoned.set(run.first, run.last, None);
+        }
         Ok(answer.step)
     }
 
@@ -298,20 +286,12 @@ impl State {
         }
     }
 
-    /// Takes back all that `member` has.
-    pub fn release(&self, member: &str, rules: &Rules, now: Moment) -> ShareStep {
+    /// Archives the offsets from `first` to `last`, which have no deliverable record, unless a
+    /// fetch has passed them in the meantime.
+    pub fn skip(&self, first: i64, last: i64) -> ShareStep {
         let mut draft = Draft::default();
-        for (first, last, _) in self.locks.iter() {
-            for (first, last, state) in self.progress.within(first, last) {
-                if let ShareState::Held {
-                    deliveries,
-                    member: holder,
-                } = state
-                    && **holder == *member
-                {
-                    draft.give_back((first, last), *deliveries, rules, now);
-                }
-            }
+        if self.progress.new_from() == first {
+            draft.push((first, last), ShareState::Done);
         }
         draft.0
     }

@@ -9,20 +9,29 @@ use tidelog_storage::log::{PartitionLog, ShareState};
 const RUNS_MAX: usize = 100;
 
 impl Queue {
-    /// With when its oldest record was written, which has to be read.
+    /// The complete status, for which the start of the backlog is read.
     pub fn status(&self) -> QueueStatus {
-        let mut status = self.standing();
         let log = self.place.partition.log();
-        let oldest = status.start.max(log.log_start_offset());
-        status.oldest_ms = (oldest < log.log_end_offset())
-            .then(|| written_ms(log, oldest))
-            .flatten();
+        let (log_start, log_end) = (log.log_start_offset(), log.log_end_offset());
+        let mut status = self.standing_at(log_end);
+        let backlog = self.backlog(status.next.max(log_start), log_end);
+        status.lag = (status.lag - backlog.undeliverable).max(0);
+        let oldest = status.start.max(log_start);
+        status.oldest_ms = if oldest < status.next.min(log_end) {
+            written_ms(log, oldest)
+        } else {
+            backlog.first_timestamp_ms.filter(|ms| *ms >= 0)
+        };
         status
     }
 
-    /// The same without reading anything.
+    /// The status as far as it is in memory.
+    #[cfg(test)]
     pub fn standing(&self) -> QueueStatus {
-        let log_end = self.place.partition.log().log_end_offset();
+        self.standing_at(self.place.partition.log().log_end_offset())
+    }
+
+    fn standing_at(&self, log_end: i64) -> QueueStatus {
         let state = self.state.lock();
         let (now, progress) = (self.now(), state.progress());
         let wall_ms = |end: u64| now.wall_ms + end.saturating_sub(now.run_ms) as i64;

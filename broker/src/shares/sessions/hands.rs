@@ -28,17 +28,31 @@ impl ShareSession {
     }
 }
 
+/// How a session ended.
+#[derive(Clone, Copy)]
+enum Ending {
+    /// The member closed it.
+    Closed,
+    /// Its connection broke, or the member replaced it.
+    Lost,
+}
+
 impl Shares {
     /// Takes back what the member of a new session has in hand, also what another broker gave it
     /// that led before.
     pub async fn begin_session(self: &Arc<Self>, session: &ShareSession) {
-        self.take_back(session, session.places()).await;
+        self.take_back(session, session.places(), Ending::Lost)
+            .await;
     }
 
-    /// Ends a session.
-    pub async fn end_session(self: &Arc<Self>, session: &ShareSession) {
+    /// Ends a session at its member's request.
+    pub async fn close_session(self: &Arc<Self>, session: &ShareSession) {
+        self.end_session(session, Ending::Closed).await;
+    }
+
+    async fn end_session(self: &Arc<Self>, session: &ShareSession, ending: Ending) {
         session.end();
-        self.take_back(session, Vec::new()).await;
+        self.take_back(session, Vec::new(), ending).await;
         self.sessions.forget(session);
     }
 
@@ -46,11 +60,11 @@ impl Shares {
     pub fn end_connection(self: &Arc<Self>, connection: &Arc<Connection>) {
         for session in self.sessions.end_of(connection) {
             let shares = self.clone();
-            tokio::spawn(async move { shares.end_session(&session).await });
+            tokio::spawn(async move { shares.end_session(&session, Ending::Lost).await });
         }
     }
 
-    async fn take_back(self: &Arc<Self>, session: &ShareSession, also: Vec<Place>) {
+    async fn take_back(self: &Arc<Self>, session: &ShareSession, also: Vec<Place>, ending: Ending) {
         let mut hands = session.hands.hold().await;
         if hands.session > session.number {
             return;
@@ -63,7 +77,13 @@ impl Shares {
         let queues = queues.into_iter().flatten().flatten();
         // That counts from here on.
         let taken_back: Vec<_> = queues
-            .map(|queue| queue.release(session.member()))
+            .map(|queue| match ending {
+                Ending::Closed => {
+                    queue.skip_undeliverable();
+                    queue.close(session.member())
+                }
+                Ending::Lost => queue.release(session.member()),
+            })
             .collect();
         hands.places.clear();
         drop(hands);

@@ -4,6 +4,7 @@ use super::{Place, ShareSession};
 use crate::partitions::find::{PartitionError, find_led};
 use crate::partitions::read::read_batches;
 use crate::quotas::Bill;
+use crate::shares::isolation::blocked_until;
 use crate::shares::{
     AcknowledgeType, Acknowledgement, Acquired, AcquiredRange, Appetite, COMMITTED_WITHIN,
     Committed, Given, InLine, Queue, ShareError, Shares, Unwritten, Waiting,
@@ -71,12 +72,16 @@ impl Shares {
                 appetite: terms.appetite(),
                 unwritten: terms.unwritten.to_vec(),
             };
-            let in_line = InLine::join(queues, waiting, terms.bytes_min > 1);
+            let blocked = blocked_until(&self.cluster, session, queues.clone(), deadline);
+            let is_choosy = terms.bytes_min > 1 || blocked.is_some();
+            let in_line = InLine::join(queues, waiting, is_choosy);
             if terms.bill.is_some_and(|bill| !bill.may_fetch()) {
                 return (Vec::new(), waited);
             }
             let is_late = Instant::now() >= deadline;
-            let handed = match is_late || self.has_enough(&opened, terms.bytes_min) {
+            let acquires =
+                blocked.is_none() && (is_late || self.has_enough(&opened, terms.bytes_min));
+            let handed = match acquires {
                 true => self.hand_out(session, opened, terms).await,
                 false => opened.into_iter().filter_map(failed).collect(),
             };
@@ -92,7 +97,7 @@ impl Shares {
             }
             let began = Instant::now();
             let given = tokio::select! {
-                given = in_line.called(deadline) => given,
+                given = in_line.called(blocked.unwrap_or(deadline)) => given,
                 () = session.ended() => return (Vec::new(), waited),
             };
             waited += began.elapsed();
@@ -152,7 +157,10 @@ impl Shares {
             };
             match queue.hand_out(session.member(), appetite).await {
                 Ok(Some((acquired, committed))) => {
-                    records = records.saturating_sub(acquired.count());
+                    records = match acquired.is_isolated {
+                        true => 0,
+                        false => records.saturating_sub(acquired.count()),
+                    };
                     bytes = bytes.saturating_sub(acquired.bytes());
                     decided.push((place, queue, acquired, committed));
                 }

@@ -34,6 +34,8 @@ pub struct HandOut {
     pub ranges: Vec<AcquiredRange>,
     /// Places in what was found whose batches have them.
     pub batches: Vec<usize>,
+    /// The response must contain no other records.
+    pub is_isolated: bool,
 }
 
 /// How much there may be of a hand-out.
@@ -43,6 +45,9 @@ struct Room {
     taken: u64,
     /// New records that may come under way.
     new: u64,
+    /// The response has records of another partition.
+    is_shared: bool,
+    is_isolated: bool,
 }
 
 impl Room {
@@ -113,6 +118,8 @@ impl State {
             strictly: wants.appetite.strictly,
             taken: 0,
             new: rules.under_way_max.saturating_sub(under_way),
+            is_shared: !wants.appetite.at_least_one,
+            is_isolated: false,
         };
         let mut draft = Draft::default();
         let mut batches = Vec::new();
@@ -140,6 +147,7 @@ impl State {
             ranges: held.collect(),
             step: draft.0,
             batches,
+            is_isolated: room.is_isolated,
         }
     }
 
@@ -163,7 +171,7 @@ impl State {
             let deliveries = deliveries.saturating_add(1);
             let length = i64::from(batch.last_offset_delta) + 1;
             let together = rules.together(length.max(1) as u64, deliveries);
-            if together.is_some() && room.taken > 0 {
+            if together.is_some() && (room.taken > 0 || room.is_shared) {
                 return false;
             }
             let taken = room.for_part(count).min(together.unwrap_or(u64::MAX));
@@ -175,6 +183,7 @@ impl State {
                 draft.push((first, first + taken as i64 - 1), held);
                 draft.0.tally.redelivered += if deliveries > 1 { taken } else { 0 };
                 room.taken += taken;
+                room.is_isolated = together.is_some();
             }
             if taken < count || together.is_some() {
                 return false;

@@ -2,6 +2,7 @@
 //! what they have to be.
 
 mod cases;
+mod release;
 
 use super::hand_out::HandOut;
 use super::*;

@@ -82,7 +82,7 @@ async fn serve(
         }
     }
     if epoch == LAST_EPOCH {
-        shares.end_session(&session).await;
+        shares.close_session(&session).await;
     }
     let endpoints = leaders.endpoints().into_iter().map(|broker| NodeEndpoint {
         node_id: broker.id.0,

@@ -81,7 +81,7 @@ async fn serve(
     unwritten.iter().for_each(Unwritten::write);
     let answer = tell(context, told, pending).await;
     if epoch == LAST_EPOCH {
-        context.broker.shares.end_session(&session).await;
+        context.broker.shares.close_session(&session).await;
     }
     Ok(ShareAnswer {
         lock_ms: lock_ms(context, group),

@@ -97,6 +97,7 @@ mod tests {
         let gave = SharePartition {
             index: 1,
             acquired: Acquired {
+                is_isolated: false,
                 records: vec![
                     Bytes::from_static(b"abc").into(),
                     Bytes::from(vec![7; 300]).into(),

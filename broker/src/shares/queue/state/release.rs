@@ -1,0 +1,112 @@
+//! Releases records that were not acknowledged: their locks expired, or their session ended.
+
+use super::super::rules::Rules;
+use super::{Draft, Moment, State};
+use crate::shares::isolation::Suspects;
+use tidelog_storage::log::{ShareState, ShareStep};
+
+/// A range of acquired offsets, and their delivery count.
+type Lock = ((i64, i64), u16);
+
+impl State {
+    /// Releases the records whose locks have expired.
+    pub fn end_locks(&mut self, rules: &Rules, now: Moment) -> ShareStep {
+        if self.locks_end > now.run_ms {
+            return ShareStep::default();
+        }
+        let ends = self.locks.iter().map(|(_, _, end)| *end);
+        let running = ends.filter(|end| *end > now.run_ms);
+        self.locks_end = running.min().unwrap_or(u64::MAX);
+        let expired = self.locks_where(|_, end| end <= now.run_ms);
+        self.abandon(&expired, rules, now).0
+    }
+
+    /// Releases the records of a `member` whose session was lost. Each delivery counts.
+    pub fn release(&mut self, member: &str, rules: &Rules, now: Moment) -> ShareStep {
+        let locks = self.locks_where(|holder, _| holder == member);
+        self.abandon(&locks, rules, now).0
+    }
+
+    /// Releases the records of a `member` that has closed its session.
+    ///
+    /// Only the delivery of the first record counts: the member had merely prefetched the others.
+    /// The first may be the reason for the close, as when an exception leaves the poll loop, and must
+    /// reach the delivery limit eventually.
+    pub fn close(&mut self, member: &str, rules: &Rules, now: Moment) -> ShareStep {
+        let mut locks = self.locks_where(|holder, _| holder == member);
+        let Some(((first, _), deliveries)) = locks.first_mut() else {
+            return ShareStep::default();
+        };
+        let mut draft = self.abandon(&[((*first, *first), *deliveries)], rules, now);
+        *first += 1;
+        for ((first, last), deliveries) in locks {
+            if first <= last {
+                let available = ShareState::Tried {
+                    deliveries: deliveries.saturating_sub(1),
+                    not_before_ms: 0,
+                };
+                draft.push((first, last), available);
+            }
+        }
+        draft.0
+    }
+
+    /// `rules` is called only if a record was abandoned, because every fetch asks.
+    pub fn suspects(&self, member: &str, rules: impl FnOnce() -> Rules) -> Suspects {
+        if self.abandoned.is_empty() {
+            return Suspects::None;
+        }
+        let rules = rules();
+        let abandoned = self.abandoned.iter();
+        let runs = abandoned.flat_map(|(first, last, ())| self.progress.within(first, last));
+        let each = runs.map(|(_, _, state)| match state {
+            ShareState::Held {
+                deliveries,
+                member: holder,
+            } if **holder == *member && rules.is_final_retry(*deliveries) => Suspects::Acquired,
+            ShareState::Tried { deliveries, .. }
+                if rules.is_final_retry(deliveries.saturating_add(1)) =>
+            {
+                Suspects::Waiting
+            }
+            _ => Suspects::None,
+        });
+        each.max().unwrap_or(Suspects::None)
+    }
+
+    /// The locks whose holder and end match, in offset order.
+    fn locks_where(&self, matches: impl Fn(&str, u64) -> bool) -> Vec<Lock> {
+        let mut locks = Vec::new();
+        for (first, last, end) in self.locks.iter() {
+            for (first, last, state) in self.progress.within(first, last) {
+                if let ShareState::Held { deliveries, member } = state
+                    && matches(member, *end)
+                {
+                    locks.push(((first, last), *deliveries));
+                }
+            }
+        }
+        locks
+    }
+
+    fn abandon(&mut self, locks: &[Lock], rules: &Rules, now: Moment) -> Draft {
+        let mut draft = Draft::default();
+        for &(range, deliveries) in locks {
+            self.abandoned.set(range.0, range.1, Some(()));
+            draft.give_back(range, deliveries, rules, now);
+        }
+        for run in &mut draft.0.runs {
+            if let ShareState::Tried {
+                deliveries,
+                not_before_ms,
+            } = &mut run.state
+                && rules.stagger_ms > 0
+                && rules.is_final_retry(deliveries.saturating_add(1))
+            {
+                let after_backoff = now.wall_ms.max(*not_before_ms);
+                *not_before_ms = after_backoff.saturating_add(rules.stagger_ms);
+            }
+        }
+        draft
+    }
+}
