@@ -54,7 +54,9 @@ const start = () => {
   source = new EventSource(`${address}/tail/events?after=${after}`);
   source.addEventListener("message", show);
   source.addEventListener("open", () => tell("Live"));
-  source.addEventListener("error", () => tell("Not connected, trying again"));
+  // The browser gives up when the broker refuses the stream, as after a logout.
+  source.addEventListener("error", ({ target }) =>
+    tell(target.readyState === EventSource.CLOSED ? "Disconnected: reload the page" : "Reconnecting"));
   pause.textContent = "Pause";
 };
 

@@ -79,8 +79,15 @@ impl Browser {
         anyhow::bail!("{asked} leads on and on")
     }
 
-    /// Head and body of one answer.
-    async fn ask(&self, asked: &str, form: &str) -> Result<(String, String)> {
+    /// Requests a streamed response, and returns its connection.
+    ///
+    /// # Errors
+    /// When the broker cannot be reached.
+    pub async fn stream(&self, place: &str) -> Result<TcpStream> {
+        self.send(&format!("GET {place}"), "").await
+    }
+
+    async fn send(&self, asked: &str, form: &str) -> Result<TcpStream> {
         let at = self.at;
         let cookies = self.cookies.iter();
         let cookies: Vec<_> = cookies
@@ -95,6 +102,12 @@ impl Browser {
         );
         let mut stream = TcpStream::connect(at).await?;
         stream.write_all(request.as_bytes()).await?;
+        Ok(stream)
+    }
+
+    /// Head and body of one answer.
+    async fn ask(&self, asked: &str, form: &str) -> Result<(String, String)> {
+        let mut stream = self.send(asked, form).await?;
         let mut answer = Vec::new();
         stream.read_to_end(&mut answer).await?;
         let answer = String::from_utf8_lossy(&answer);

@@ -1,7 +1,7 @@
 //! The console of a cluster where people log in: who sees what, and who may give rights.
 
 use super::RECOVERY_LIMIT;
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use std::fs;
 use std::process::Command;
 use tempfile::TempDir;
@@ -9,6 +9,8 @@ use tidelog_tests::browser::Browser;
 use tidelog_tests::cluster::binary;
 use tidelog_tests::dev::{Dev, free_base_port, kafka};
 use tidelog_tests::wait;
+use tokio::io::AsyncReadExt as _;
+use tokio::time::timeout;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn people_see_what_is_theirs_and_administrators_give_rights() -> Result<()> {
@@ -140,5 +142,56 @@ async fn people_see_what_is_theirs_and_administrators_give_rights() -> Result<()
     ensure!(logins.clone().any(|line| line.contains(&by("PASSWORD"))));
     // Pages ask the brokers in somebody's name; nobody has shown a certificate.
     ensure!(!logins.any(|line| line.contains(&by("SSL"))));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_live_page_ends_with_its_login() -> Result<()> {
+    let dir = TempDir::with_prefix("tidelog-console-")?;
+    let (data, port) = (dir.path().join("data"), free_base_port()?);
+    let (data_arg, port_arg) = (data.display().to_string(), port.to_string());
+    let args = ["--secure", "--data", &data_arg, "--base-port", &port_arg];
+    let mut dev = Dev::start(&args, &dir.path().join("out"))?;
+    dev.prints("Ctrl-C stops all", RECOVERY_LIMIT).await?;
+    let mut at = kafka(port, 0);
+    at.set_port(port + 200);
+    let password = fs::read_to_string(data.join("clients/admin.password"))?;
+    let mut admin = Browser::new(at);
+    let login = format!("name=admin&password={}", password.trim());
+    admin.post("/ui/login", &login).await?;
+    let topic = "name=events&partitions=1&replicas=3&cleanup=delete";
+    admin.post("/ui/new/topic", topic).await?;
+    let rule = "user=ann&right=topic.read&names=events";
+    admin.post("/ui/access/rules/new", rule).await?;
+    let user = "name=ann&password=secret";
+    admin.post("/ui/access/users", user).await?;
+
+    let mut password = "secret";
+    for ending in ["logout", "another login", "new password", "removal"] {
+        let mut ann = Browser::new(at);
+        let login = format!("name=ann&password={password}&next=/ui/topics/events/tail");
+        wait::until("ann's live page", RECOVERY_LIMIT, async || {
+            let page = ann.post("/ui/login", &login).await?;
+            Ok(page.text.contains("data-tail").then_some(()))
+        })
+        .await?;
+        let mut stream = ann.stream("/ui/topics/events/tail/events").await?;
+        let mut status = [0; 12];
+        stream.read_exact(&mut status).await?;
+        ensure!(&status == b"HTTP/1.1 200", "{ending}: {status:?}");
+        match ending {
+            "logout" => ann.post("/ui/logout", "").await?,
+            "another login" => ann.post("/ui/login", &login).await?,
+            "new password" => {
+                password = "rotated";
+                let place = "/ui/access/users/ann/password";
+                admin.post(place, "password=rotated").await?
+            }
+            _ => admin.post("/ui/access/users/ann/remove", "").await?,
+        };
+        let ended = timeout(RECOVERY_LIMIT, stream.read_to_end(&mut Vec::new())).await;
+        ended.with_context(|| format!("the stream outlasts the {ending}"))??;
+    }
+    dev.stop().await?;
     Ok(())
 }

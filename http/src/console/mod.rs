@@ -14,6 +14,7 @@ mod notices;
 mod page;
 mod pages;
 mod records;
+mod revocation;
 mod sessions;
 mod time;
 mod trouble;
@@ -52,6 +53,7 @@ pub fn routes(house: Arc<dyn House>) -> Router {
     let to_console = || async { Redirect::temporary("/ui/") };
     Router::new()
         .merge(pages::routes())
+        .layer(from_fn_with_state(console.clone(), revocation::watch))
         .layer(from_fn_with_state(console.clone(), guard::check))
         .merge(assets::routes())
         .route("/", get(to_console))

@@ -87,6 +87,15 @@ impl Sessions {
         Some(session.name.clone())
     }
 
+    /// Whether the session still exists. Unlike [`find`](Self::find), this does not count as use.
+    pub fn is_valid(&self, secret: &str, credentials: impl Fn(&str) -> Option<u64>) -> bool {
+        let sessions = self.0.lock();
+        sessions.get(secret).is_some_and(|session| {
+            !session.has_ended(Instant::now())
+                && credentials(&session.name) == Some(session.credentials)
+        })
+    }
+
     pub fn end(&self, secret: &str) {
         self.0.lock().remove(secret);
     }

@@ -117,7 +117,7 @@ impl FromRequestParts<Arc<Console>> for Visit {
 }
 
 /// Secret and name of the session that the browser has a cookie of.
-fn logged_in(console: &Console, asked: &HeaderMap) -> Option<(String, String)> {
+pub fn logged_in(console: &Console, asked: &HeaderMap) -> Option<(String, String)> {
     let credentials = |name: &str| console.house.credentials(name);
     let mut secrets = cookie::secrets(asked).into_iter();
     secrets.find_map(|secret| {

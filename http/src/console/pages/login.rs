@@ -97,6 +97,8 @@ async fn log_in(
     let Some(credentials) = credentials.filter(|_| is_right) else {
         return refused("No user has this name and password.", given);
     };
+    // The new cookie replaces the old one, whose session no logout could reach any more.
+    end_sessions(&console, &asked);
     let secret = console.sessions.begin(&given.name, credentials);
     let secret = secret.ok_or_else(|| Trouble::Failed("no random numbers".to_owned()))?;
     let cookie = cookie::keep(&asked, &secret, is_by_https(&asked, &caller));
@@ -105,10 +107,14 @@ async fn log_in(
 }
 
 async fn log_out(State(console): State<Arc<Console>>, asked: HeaderMap) -> Response {
-    let secrets = cookie::secrets(&asked).into_iter();
-    secrets.for_each(|secret| console.sessions.end(secret));
+    end_sessions(&console, &asked);
     let cookie = cookie::forget(&asked);
     ([(header::SET_COOKIE, cookie)], Redirect::to("/ui/")).into_response()
+}
+
+fn end_sessions(console: &Console, asked: &HeaderMap) {
+    let secrets = cookie::secrets(asked).into_iter();
+    secrets.for_each(|secret| console.sessions.end(secret));
 }
 
 /// A page of ours: an address that somebody has sent leads nowhere else.
