@@ -1,11 +1,13 @@
 //! How far behind groups are whose offsets this broker keeps.
 
+use super::assignments;
 use crate::broker::Broker;
 use crate::coordinator::group::{Answer, GroupProgress, Request};
 use crate::metadata::MetadataImage;
 use crate::peer_calls::{self, AskFigures, FiguresAsked, PeerCall, ReplicasAsked};
 use futures_util::future::join_all;
 use std::collections::{HashMap, HashSet};
+use std::ops::Range;
 use std::time::Duration;
 use tidelog_replication::{BrokerId, GroupId};
 
@@ -13,68 +15,79 @@ const CALL_LIMIT: Duration = Duration::from_secs(2);
 /// Partitions whose ends another broker is asked for at a time.
 const ASKED_MAX: usize = 10_000;
 
-/// Records that each group has not read in the partitions for which it has committed an offset.
+/// A group's committed offset in each of its partitions; `None` where it only has the assignment.
+type Positions = HashMap<GroupId, Option<i64>>;
+
+/// The lag of each group, as `tidelog group describe` counts it: the records after the committed
+/// offset, and all records of an assigned partition without one.
 pub async fn of_groups(broker: &Broker) -> HashMap<String, i64> {
-    let (led, _) = broker.groups.led();
-    let asked = led.into_iter().map(|partition| {
-        let progress = broker.groups.call_partition(partition, Request::Progress);
-        async { progress.await.ok() }
-    });
-    let mut all = Vec::new();
-    for answer in join_all(asked).await.into_iter().flatten() {
-        if let Answer::Progress(groups) = answer {
-            all.extend(groups);
-        }
-    }
-    if all.is_empty() {
-        return HashMap::new();
-    }
+    let (shards, _) = broker.groups.led();
     let image = broker.cluster.metadata.load_full();
-    let ends = ends(broker, &image, &all).await;
-    let lags = all.into_iter().map(|progress| {
-        let lag = behind(&image, &progress, &ends);
-        (progress.group, lag)
-    });
-    lags.collect()
+    let each = shards
+        .into_iter()
+        .map(|shard| of_shard(broker, &image, shard));
+    let groups: Vec<_> = join_all(each).await.into_iter().flatten().collect();
+    let partitions = groups.iter().flat_map(|(_, positions)| positions.keys());
+    let ranges = ranges(broker, partitions.copied().collect()).await;
+    let lags = groups.into_iter();
+    lags.map(|(group, positions)| (group, lag(&positions, &ranges)))
+        .collect()
 }
 
-fn behind(image: &MetadataImage, progress: &GroupProgress, ends: &HashMap<GroupId, i64>) -> i64 {
-    let committed = places(image, progress);
-    let behind = committed.filter_map(|(group, offset)| Some((ends.get(&group)? - offset).max(0)));
-    behind.sum()
-}
-
-/// The partitions that are still there, with the offset that the group has committed.
-fn places<'a>(
-    image: &'a MetadataImage,
-    progress: &'a GroupProgress,
-) -> impl Iterator<Item = (GroupId, i64)> + 'a {
-    progress.topics.iter().flat_map(|(topic, committed)| {
-        let topic = image.topic(topic);
-        committed.iter().filter_map(move |(partition, offset)| {
-            let partition = usize::try_from(*partition).ok()?;
-            Some((topic?.partitions.get(partition)?.group, *offset))
-        })
-    })
-}
-
-/// Where the partitions end, as their replicas here know; else as their leaders do.
-async fn ends(
+async fn of_shard(
     broker: &Broker,
     image: &MetadataImage,
-    all: &[GroupProgress],
-) -> HashMap<GroupId, i64> {
-    let node = &broker.cluster.node;
-    let mut ends = HashMap::new();
-    let mut elsewhere: HashMap<BrokerId, HashSet<GroupId>> = HashMap::new();
-    for (group, _) in all.iter().flat_map(|progress| places(image, progress)) {
-        if ends.contains_key(&group) {
-            continue;
+    shard: i32,
+) -> HashMap<String, Positions> {
+    let mut groups: HashMap<String, Positions> = HashMap::new();
+    let progress = broker.groups.call_partition(shard, Request::Progress).await;
+    let Ok(Answer::Progress(progress)) = progress else {
+        return groups;
+    };
+    for (group, assignment) in assignments::of_shard(broker, shard).await {
+        let positions = groups.entry(group).or_default();
+        for (topic, indexes) in assignment {
+            let partitions = indexes.into_iter().filter_map(|i| find(image, &topic, i));
+            positions.extend(partitions.map(|partition| (partition, None)));
         }
+    }
+    for GroupProgress { group, topics } in progress {
+        let positions = groups.entry(group).or_default();
+        for (topic, offsets) in topics {
+            let offsets = offsets.into_iter().filter(|(_, offset)| *offset >= 0);
+            positions.extend(
+                offsets.filter_map(|(i, offset)| Some((find(image, &topic, i)?, Some(offset)))),
+            );
+        }
+    }
+    groups
+}
+
+/// The Raft group of a partition, if it still exists.
+fn find(image: &MetadataImage, topic: &str, index: i32) -> Option<GroupId> {
+    let partitions = &image.topic(topic)?.partitions;
+    Some(partitions.get(usize::try_from(index).ok()?)?.group)
+}
+
+fn lag(positions: &Positions, ranges: &HashMap<GroupId, Range<i64>>) -> i64 {
+    let each = positions.iter().filter_map(|(partition, committed)| {
+        let range = ranges.get(partition)?;
+        Some((range.end - committed.unwrap_or(range.start)).max(0))
+    });
+    each.sum()
+}
+
+/// The offsets of partitions, from their replicas here or else from their leaders.
+async fn ranges(broker: &Broker, partitions: HashSet<GroupId>) -> HashMap<GroupId, Range<i64>> {
+    let node = &broker.cluster.node;
+    let mut ranges = HashMap::new();
+    let mut elsewhere: HashMap<BrokerId, Vec<GroupId>> = HashMap::new();
+    for group in partitions {
         if let Some(replica) = node.partition(group) {
-            ends.insert(group, replica.log().log_end_offset());
+            let log = replica.log();
+            ranges.insert(group, log.log_start_offset()..log.log_end_offset());
         } else if let Some(info) = node.leader_of(group) {
-            elsewhere.entry(info.leader).or_default().insert(group);
+            elsewhere.entry(info.leader).or_default().push(group);
         }
     }
     let asked = elsewhere.into_iter().map(|(leader, groups)| async move {
@@ -88,38 +101,22 @@ async fn ends(
     });
     for told in join_all(asked).await.into_iter().flatten() {
         let replicas = told.replicas.into_iter();
-        ends.extend(replicas.map(|replica| (GroupId(replica.group), replica.end)));
+        ranges.extend(replicas.map(|one| (GroupId(one.group), one.start..one.end)));
     }
-    ends
+    ranges
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::{PartitionMeta, Topic};
-    use std::sync::Arc;
 
     #[test]
-    fn only_partitions_that_are_there_count() {
-        let mut image = MetadataImage::default();
-        let partition = |group| PartitionMeta::new(GroupId(group), vec![BrokerId(1)]);
-        let topic = Topic {
-            name: "t".to_owned(),
-            id: uuid::Uuid::nil(),
-            partitions: vec![partition(7), partition(8), partition(9)],
-            configs: Default::default(),
-            first_sequences: true,
-        };
-        image.topics.insert("t".to_owned(), Arc::new(topic));
-        let progress = GroupProgress {
-            group: "g".to_owned(),
-            topics: vec![
-                ("t".to_owned(), vec![(0, 5), (1, 100), (2, 0), (3, 0)]),
-                ("gone".to_owned(), vec![(0, 0)]),
-            ],
-        };
-        // One reads faster than its end is known here, and one has an end that nobody tells.
-        let ends = HashMap::from([(GroupId(7), 12), (GroupId(8), 99)]);
-        assert_eq!(behind(&image, &progress, &ends), 7);
+    fn a_partition_without_a_commit_counts_from_its_start() {
+        let positions = [(7, Some(5)), (8, Some(100)), (9, Some(0)), (10, None)];
+        let positions = positions.map(|(group, offset)| (GroupId(group), offset));
+        // The local replica of 8 is behind the consumer, and the range of 9 is unknown.
+        let ranges = [(7, 0..12), (8, 0..99), (10, 20..50)];
+        let ranges = ranges.map(|(group, range)| (GroupId(group), range));
+        assert_eq!(lag(&positions.into(), &ranges.into()), 7 + 30);
     }
 }

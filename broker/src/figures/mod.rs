@@ -6,6 +6,7 @@
 //! many: only the [`leading`] ones have rings. So all of it takes a few hundred KiB, beside 24 bytes
 //! a replica. [`told`] is what others are told of it, [`cluster`] what all brokers tell together.
 
+mod assignments;
 pub mod cluster;
 mod lag;
 mod leading;
@@ -99,7 +100,9 @@ struct Memory {
     topics: Leading<Uuid, 2>,
     /// Records that a group has not read.
     groups: Leading<String, 1>,
-    /// Those with most of them at the last look.
+    /// The depth of queues in the partitions that this broker leads.
+    queues: Leading<String, 1>,
+    /// The groups with the largest lag at the last sample.
     latest: Vec<ToldLag>,
 }
 
@@ -147,7 +150,8 @@ impl Figures {
 
     fn of_group(&self, group: &str) -> Vec<ToldSeries> {
         let memory = self.memory.lock();
-        let rings = memory.groups.get(&group.to_owned());
+        let group = group.to_owned();
+        let rings = memory.queues.get(&group).or(memory.groups.get(&group));
         rings.map_or_else(Vec::new, |[lag]| vec![told(ONLY, lag)])
     }
 }

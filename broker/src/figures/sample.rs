@@ -123,12 +123,22 @@ async fn look(broker: &Arc<Broker>, last: &mut Last) {
     };
     let lags = lag::of_groups(broker).await;
     figures.push((Figure::Lag, lags.values().sum::<i64>() as f32));
+    let depths = blocking(|| queue_depths(broker));
     let mut memory = broker.figures.memory.lock();
     for (figure, value) in figures {
         memory.own.entry(figure).or_default().push(step, value);
     }
     memory.note_topics(step, seconds, replicas.written);
     memory.note_groups(step, lags);
+    memory.queues.push(step, &depths);
+}
+
+fn queue_depths(broker: &Broker) -> HashMap<String, [f32; 1]> {
+    let mut depths: HashMap<String, [f32; 1]> = HashMap::new();
+    for (source, status) in broker.shares.statuses() {
+        depths.entry(source.group).or_default()[0] += status.lag as f32;
+    }
+    depths
 }
 
 impl Memory {

@@ -7,6 +7,7 @@ use crate::health::Health;
 use crate::peer_calls::{
     AskFigures, FiguresAsked, ReplicasAsked, ToldFigures, ToldReplica, ToldStuck, TopicIndex,
 };
+use std::collections::BTreeMap;
 use tidelog_replication::GroupId;
 
 /// Partitions that are named where there are many.
@@ -81,7 +82,15 @@ fn stuck(broker: &Broker) -> Vec<ToldStuck> {
             trouble: stuck.trouble,
         })
     });
-    stuck.take(NAMED_MAX).collect()
+    // One entry for each queue and cause, so that a queue's partitions do not crowd out others.
+    let mut merged: BTreeMap<(String, String), ToldStuck> = BTreeMap::new();
+    for one in stuck {
+        let entry = merged.entry((one.group.clone(), one.trouble.clone()));
+        entry
+            .and_modify(|all| all.records += one.records)
+            .or_insert(one);
+    }
+    merged.into_values().take(NAMED_MAX).collect()
 }
 
 fn replicas(cluster: &Cluster, asked: &ReplicasAsked) -> Vec<ToldReplica> {
@@ -90,6 +99,7 @@ fn replicas(cluster: &Cluster, asked: &ReplicasAsked) -> Vec<ToldReplica> {
         Some(ToldReplica {
             group: *group,
             bytes: replica.log().size_bytes(),
+            start: replica.log().log_start_offset(),
             end: replica.log().log_end_offset(),
         })
     });

@@ -127,4 +127,7 @@ pub struct ToldReplica {
     /// The offset behind its last record.
     #[prost(int64, tag = "3")]
     pub end: i64,
+    /// The offset of its first record; 0 from a build that does not send it.
+    #[prost(int64, tag = "4")]
+    pub start: i64,
 }
