@@ -15,8 +15,8 @@ use reset::ResetOffsets;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::io::Write;
-use tidelog_client::{Admin, ConfigResource, Error, ErrorCode, TopicPartition};
-use tidelog_groups::SHARE;
+use tidelog_client::{Admin, ConfigResource, Error, ErrorCode, GroupListing, TopicPartition};
+use tidelog_groups::{SHARE, listing};
 
 #[derive(Debug, Args)]
 #[command(
@@ -89,23 +89,12 @@ enum Command {
     },
 }
 
-/// The topic that keeps groups.
-const KEPT_IN: &str = "__consumer_offsets";
-
 impl Group {
     pub fn run(self) -> Result<()> {
         self.target
             .administer(async |admin, json| match self.command {
-                Command::List => {
-                    list(admin, json).await?;
-                    tell_of_hidden(admin).await;
-                    Ok(())
-                }
-                Command::Lag => {
-                    lag::lag(admin, json).await?;
-                    tell_of_hidden(admin).await;
-                    Ok(())
-                }
+                Command::List => list(admin, json).await,
+                Command::Lag => lag::lag(admin, json).await,
                 Command::Describe { group } => describe::describe(admin, &group, json).await,
                 Command::ResetOffsets(reset) => reset.run(admin, json).await,
                 Command::DeleteOffsets { group, topic } => {
@@ -125,7 +114,22 @@ impl Group {
 }
 
 async fn list(admin: &Admin, json: bool) -> Result<()> {
-    let groups = admin.list_groups().await?;
+    let (groups, gap) = listing::groups(admin).await?;
+    print_list(groups, json)?;
+    fail_if_incomplete(gap.iter().map(ToString::to_string))
+}
+
+/// Ends a command whose output lacks something with an error, so that scripts notice.
+pub(crate) fn fail_if_incomplete(reasons: impl IntoIterator<Item = String>) -> Result<()> {
+    let reasons: Vec<String> = reasons.into_iter().collect();
+    if !reasons.is_empty() {
+        let reasons = reasons.join("; ");
+        bail!("the output is incomplete: {reasons}; see `tidelog cluster status`");
+    }
+    Ok(())
+}
+
+fn print_list(groups: Vec<GroupListing>, json: bool) -> Result<()> {
     let mut out = std::io::stdout().lock();
     if json {
         for group in groups {
@@ -142,28 +146,6 @@ async fn list(admin: &Admin, json: bool) -> Result<()> {
         table.row([group.group_id, dash(group.state), dash(group.kind)]);
     }
     Ok(table.print(&mut out)?)
-}
-
-/// Groups are listed by the leaders of the partitions that they are kept in: says on standard error
-/// when some have none.
-async fn tell_of_hidden(admin: &Admin) {
-    // By its name it would be waited for where there are no groups.
-    let topics = admin.list_topics().await.unwrap_or_default();
-    let Some(topic) = topics.iter().find(|topic| topic.name == KEPT_IN) else {
-        return;
-    };
-    let all = topic.partitions.len();
-    let without_leader = topic
-        .partitions
-        .iter()
-        .filter(|p| p.leader.is_none())
-        .count();
-    if without_leader > 0 {
-        eprintln!(
-            "tidelog: {without_leader} of {all} partitions of {KEPT_IN} have no leader, and their \
-             groups are not shown; `tidelog cluster status` says why"
-        );
-    }
 }
 
 fn dash(text: String) -> String {

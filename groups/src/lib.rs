@@ -4,9 +4,10 @@
 //! [`progress`] is how far consumer groups have come, [`reset`] how they are set back or forth.
 //! [`queue`] is what is known of a share group, [`next_records`] what it hands out next, [`letters`]
 //! the records that it gave up, and how they come back. [`position`] is how people name a place in a
-//! partition; [`reader`] reads records wherever they are.
+//! partition; [`reader`] reads records wherever they are. [`listing`] lists groups.
 
 pub mod letters;
+pub mod listing;
 pub mod next_records;
 pub mod position;
 pub mod progress;

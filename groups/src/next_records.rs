@@ -32,9 +32,9 @@ pub async fn each<E: From<tidelog_client::Error>>(
         let mut records = reader.at(place, offsets).await?;
         let rest = left - records.len();
         let end = ends.get(place).copied().unwrap_or(0);
-        let new = reader.from(place, first_new(progress), end, rest);
+        let is_wanted = |record: &ConsumerRecord| is_for(record, &queue.description.group_id);
+        let new = reader.from(place, first_new(progress)..end, rest, is_wanted);
         records.extend(new.await?);
-        records.retain(|record| is_for(record, &queue.description.group_id));
         left -= records.len();
         show(records)?;
     }

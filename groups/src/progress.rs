@@ -114,16 +114,18 @@ impl Known {
     }
 }
 
-/// How many records wait: without a committed offset, all that are kept.
-fn lag(committed: Option<i64>, start: Option<i64>, end: Option<i64>) -> Option<i64> {
+/// The lag in one partition: without a committed offset, all records that are kept. Brokers use the
+/// same definition for `tidelog_consumer_group_lag`.
+#[must_use]
+pub fn lag(committed: Option<i64>, start: Option<i64>, end: Option<i64>) -> Option<i64> {
     Some((end? - committed.or(start)?).max(0))
 }
 
-/// What waits in all; none when no partition is known to be the group's.
+/// The sum of the known lags; none when no lag is known.
 #[must_use]
 pub fn total(progress: &[Progress]) -> Option<i64> {
     let lags = progress.iter().filter_map(|one| one.lag);
-    (!progress.is_empty()).then(|| lags.sum())
+    lags.reduce(|sum, more| sum + more)
 }
 
 /// First and end offsets of the partitions of groups.
@@ -137,6 +139,14 @@ pub struct Bounds {
 }
 
 impl Bounds {
+    /// Why lags from these bounds are too low, if they are.
+    #[must_use]
+    pub fn gap(&self) -> Option<String> {
+        let count = self.leaderless;
+        (count > 0)
+            .then(|| format!("the lag of {count} partitions without a leader is not counted"))
+    }
+
     /// # Errors
     /// When the cluster does not say.
     #[boxed]

@@ -50,6 +50,13 @@ impl Known {
             .reduce(|sum, more| sum + more)
     }
 
+    /// The [`waiting`] records of all partitions.
+    #[must_use]
+    pub fn waiting(&self) -> Option<i64> {
+        let each = self.partitions.values().filter_map(waiting);
+        each.reduce(|sum, more| sum + more)
+    }
+
     /// What the queue of each partition says; only Tidelog's do.
     pub fn queues(&self) -> impl Iterator<Item = &QueueStatus> {
         self.partitions
@@ -66,6 +73,17 @@ impl Known {
     pub fn oldest_ms(&self) -> Option<i64> {
         self.queues().filter_map(|queue| queue.oldest_ms).min()
     }
+}
+
+/// The records of a partition that wait for a worker: its depth without those in flight, and
+/// without those that wait for their dead letters.
+#[must_use]
+pub fn waiting(progress: &ShareGroupProgress) -> Option<i64> {
+    let queue = progress.queue.as_ref();
+    let others = queue.map_or(0, |queue| {
+        i64::from(queue.in_flight) + i64::from(queue.dead)
+    });
+    Some((progress.lag? - others).max(0))
 }
 
 /// Asks for queues, many at once. One that ended meanwhile is left out, and one of which nobody

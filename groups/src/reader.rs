@@ -1,5 +1,6 @@
 //! Reads single records wherever they are.
 
+use std::ops::Range;
 use tidelog_client::{
     ClientConfig, Consumer, ConsumerConfig, ConsumerRecord, Isolation, OffsetReset, ProducerConfig,
     Result, StartPosition, TopicPartition,
@@ -80,16 +81,16 @@ impl Reader {
         Ok(found)
     }
 
-    /// The first records from `start` on, at most `count`, before the offset `end`.
+    /// The first `count` wanted records in a range of offsets.
     ///
     /// # Errors
     /// When the partition cannot be read.
     pub async fn from(
         &mut self,
         place: &TopicPartition,
-        start: i64,
-        end: i64,
+        Range { start, end }: Range<i64>,
         count: usize,
+        is_wanted: impl Fn(&ConsumerRecord) -> bool,
     ) -> Result<Vec<ConsumerRecord>> {
         let mut found: Vec<ConsumerRecord> = Vec::new();
         if start >= end || count == 0 {
@@ -104,7 +105,7 @@ impl Reader {
         loop {
             let fetched = self.0.next().await?;
             let records = fetched.records.into_iter();
-            found.extend(records.filter(|record| record.offset < end));
+            found.extend(records.filter(|record| record.offset < end && is_wanted(record)));
             if found.len() >= count || fetched.next_offset >= end {
                 found.truncate(count);
                 return Ok(found);

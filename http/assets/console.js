@@ -2,12 +2,14 @@
 // Pages with a script of their own import what they need from the files beside this one.
 
 import { offerCopies } from "./copies.js";
+import { offerDetails } from "./details.js";
 import { openJump } from "./jump.js";
 import { listen } from "./keys.js";
 import { offerZones } from "./times.js";
 
 offerZones(document.querySelector("[data-zone]"));
 offerCopies(document);
+offerDetails(document);
 
 const jump = document.querySelector("[data-jump]");
 jump.addEventListener("click", (event) => {

@@ -2,14 +2,14 @@
 
 import { make } from "./make.js";
 
-/** What stands at an address with `find` in its name; nothing when the broker does not answer. */
+/** The pages, topics and groups with `find` in their names, and whether some may be missing. */
 const ask = async (find, signal) => {
   const address = `/ui/jump?find=${encodeURIComponent(find)}`;
   try {
     const answer = await fetch(address, { headers: { accept: "application/json" }, signal });
-    return answer.ok ? await answer.json() : [];
+    return { found: await answer.json(), isIncomplete: answer.headers.get("tidelog-incomplete") === "1" };
   } catch {
-    return [];
+    return { found: [], isIncomplete: true };
   }
 };
 
@@ -31,10 +31,11 @@ const build = () => {
   const find = async () => {
     asked.abort();
     const { signal } = (asked = new AbortController());
-    const found = await ask(input.value, signal);
+    const { found, isIncomplete } = await ask(input.value, signal);
     if (signal.aborted) return;
     list.replaceChildren(...found.map(item));
-    told.textContent = found.length ? "Enter opens the first, ↓ leads to the others" : "Nothing has this in its name";
+    const hint = found.length ? "Enter opens the first result, ↓ selects another" : "No matches";
+    told.textContent = isIncomplete ? `${hint}. Some brokers did not respond, so results may be missing.` : hint;
   };
   input.addEventListener("input", find);
   form.addEventListener("submit", async (event) => {

@@ -1,6 +1,7 @@
 // Adds messages to a page as they come. It keeps the last ones and counts the others, so a tab
 // takes no more memory after a day than after a minute.
 
+import { expander } from "./details.js";
 import { make } from "./make.js";
 import { showTimes } from "./times.js";
 
@@ -21,20 +22,26 @@ const none = () => make("span", { className: "hint" }, "none");
 
 const cell = (className, ...inside) => make("td", { className }, ...inside);
 
+/** Narrow screens show the label in place of the column's heading. */
+const labelled = (label, cell) => {
+  cell.dataset.label = label;
+  return cell;
+};
+
 const rowOf = ({ partition, offset, time, key, value, kind }) => {
   const href = `${address}/message?partition=${partition}&offset=${offset}`;
   const tombstone = () => make("span", { className: "tag warn" }, "tombstone");
   return make("tr", {},
-    cell("whole", time ? make("time", { dateTime: time[0] }, time[1]) : none()),
-    cell("number", String(partition)),
-    cell("number", make("a", { href }, offset)),
-    cell("raw", key === null ? none() : make("bdi", {}, key)),
-    cell("raw", value === null ? tombstone() : make("bdi", {}, value)),
+    cell("whole full", expander(), time ? make("time", { dateTime: time[0] }, time[1]) : none()),
+    labelled("Partition", cell("number", String(partition))),
+    labelled("Offset", cell("number", make("a", { href }, offset))),
+    labelled("Key", cell("raw", key === null ? none() : make("bdi", {}, key))),
+    cell("raw full", value === null ? tombstone() : make("bdi", {}, value)),
     cell("hint whole", kind));
 };
 
 const tell = (state) => {
-  const left = skipped > 0 ? `, ${format.format(skipped)} of them too quick to be shown` : "";
+  const left = skipped > 0 ? `, ${format.format(skipped)} of them skipped to keep up` : "";
   told.textContent = `${state}. ${format.format(seen)} messages since this page was opened${left}.`;
 };
 
@@ -63,7 +70,7 @@ const start = () => {
 const stop = () => {
   source.close();
   source = undefined;
-  pause.textContent = "Go on";
+  pause.textContent = "Resume";
   tell("Paused");
 };
 

@@ -8,7 +8,7 @@ const isLocal = () => localStorage.getItem("zone") === "local";
 let written = {};
 
 /** Of a date, `2026-01-02 03:04:05 CET`; of what is marked as a clock, `03:04 CET`. */
-const write = (at, isClock) => {
+const write = (at, isClock, isExact) => {
   const kind = isClock ? "clock" : "date";
   written[kind] ??= new Intl.DateTimeFormat("en", {
     ...(isClock ? CLOCK : { ...DATE, ...CLOCK, second: "2-digit" }),
@@ -17,9 +17,10 @@ const write = (at, isClock) => {
   });
   const parts = written[kind].formatToParts(at).map(({ type, value }) => [type, value]);
   const { year, month, day, hour, minute, second, timeZoneName } = Object.fromEntries(parts);
+  const fraction = isExact ? `.${String(at.getUTCMilliseconds()).padStart(3, "0")}` : "";
   return isClock
     ? `${hour}:${minute} ${timeZoneName}`
-    : `${year}-${month}-${day} ${hour}:${minute}:${second} ${timeZoneName}`;
+    : `${year}-${month}-${day} ${hour}:${minute}:${second}${fraction} ${timeZoneName}`;
 };
 
 const age = (at) => {
@@ -34,7 +35,7 @@ export const showTimes = (root) => {
   for (const time of root.querySelectorAll("time[datetime]")) {
     const at = new Date(time.dateTime);
     if (Number.isNaN(at.getTime())) continue;
-    time.textContent = write(at, "clock" in time.dataset);
+    time.textContent = write(at, "clock" in time.dataset, time.dateTime.includes("."));
     time.title = age(at);
   }
 };

@@ -32,12 +32,12 @@ export const withoutScripts = async (scripted, { address, tidelog }) => {
     const printed = await tidelog(["consume", "by-hand", "--format", "%k=%v\\n"]);
     if (printed.trim() !== `ann={"tea":3}`) throw new Error(`the topic has ${printed}`);
   });
-  await check("without scripts: set a group back", async () => {
+  await check("without scripts: reset a group's offsets", async () => {
     await tidelog(["consume", "by-hand", "--from-beginning", "--group", "readers", "-n", "1"]);
     await page.goto(`${address}groups/readers/reset`);
-    await page.getByLabel("The oldest record").check();
-    await button("Show what would change").click();
-    await button("Change these offsets").click();
+    await page.getByLabel("Earliest").check();
+    await button("Preview").click();
+    await button("Reset offsets").click();
     const again = await tidelog(["consume", "by-hand", "--group", "readers", "-n", "1"]);
     if (again.trim() !== `{"tea":3}`) throw new Error(`the group reads ${again}`);
   });

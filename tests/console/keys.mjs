@@ -45,7 +45,7 @@ export const keys = async (page, { address }) => {
     await abroad.goto(`${address}topics/orders`);
     const time = abroad.locator("td time").first();
     const at = new Date(await time.getAttribute("datetime"));
-    const written = (date) => date.toISOString().slice(0, 19).replace("T", " ");
+    const written = (date) => date.toISOString().slice(0, 23).replace("T", " ");
     same("the time", await time.textContent(), `${written(at)} UTC`);
     await abroad.getByRole("button", { name: "UTC" }).click();
     const there = new Date(at.getTime() + 9 * 3_600_000);

@@ -38,7 +38,7 @@ async fn people_see_how_the_cluster_is_and_take_a_broker_out_of_duty() -> Result
     admin
         .alter_group_offsets("billing", &places.collect())
         .await?;
-    let well = "All is well: every partition has a leader";
+    let well = "The cluster is healthy: every partition has a leader";
     shows(&mut browser, "/ui/", &[well]).await?;
 
     // A broker hands over what it leads, and gets it back.
@@ -71,12 +71,12 @@ async fn people_see_how_the_cluster_is_and_take_a_broker_out_of_duty() -> Result
     browser
         .get("/ui/brokers/1")
         .await?
-        .has(&["<svg", "Writes take"])?;
+        .has(&["<svg", "Produce latency"])?;
 
     // Nothing comes of a move to a broker that is away, until it is called back.
     cluster.join(4).await?;
     cluster.broker_mut(4).kill()?;
-    shows(&mut browser, "/ui/", &["Broker 4 is away", "3 of 4"]).await?;
+    shows(&mut browser, "/ui/", &["Broker 4 is unreachable", "3 of 4"]).await?;
     let away = browser.get("/ui/brokers/4").await?;
     away.has(&["The others cannot speak to it"])?;
     json(&at, &["topic", "move", "orders:0", "--to", "4,2,3"])?;

@@ -55,7 +55,7 @@ async fn a_group_is_set_back_once_its_members_have_stopped() -> Result<()> {
 
     let form = format!("topic={topic}");
     let forgotten = browser.post("/ui/groups/billing/forget", &form).await?;
-    forgotten.has(&["has forgotten how far it was in 1 partition"])
+    forgotten.has(&["Deleted the offsets of billing in 1 partition"])
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -97,7 +97,7 @@ async fn dead_letters_come_back_from_their_page() -> Result<()> {
     next.has(&["jobs 0:1", "jobs 0:2"])?;
     ensure!(!next.text.contains("jobs 0:0"), "{}", next.text);
     let brought = browser.post(back, "all=yes").await?;
-    brought.has(&["no dead letter that was not"])?;
+    brought.has(&["no dead letters to redrive"])?;
     let next = browser.get("/ui/queues/workers/next").await?;
     next.has(&["jobs 0:0", "&#60;b&#62;one&#60;/b&#62;"])?;
     let described = json(at, &["queue", "describe", "workers"])?;

@@ -68,7 +68,10 @@ async fn search(browser: &mut Browser, asked: &str) -> Result<String> {
         if let Some((rest, _)) = rest.and_then(|rest| rest.split_once('"')) {
             next = rest.replace("&#38;", "&");
         }
-        Ok(page.text.contains("Everything was looked at").then_some(()))
+        Ok(page
+            .text
+            .contains("in the range were searched")
+            .then_some(()))
     })
     .await?;
     Ok(found)
@@ -94,6 +97,8 @@ async fn write_and_find(browser: &mut Browser) -> Result<()> {
     grave.has(&["This is a tombstone"])?;
 
     let found = search(browser, "find=user.id+%3D+17&kind=json").await?;
+    ensure!(found.contains("offset=1\">1</a>"), "{found}");
+    let found = search(browser, "find=user.id+%3E%3D+16.5&kind=json").await?;
     ensure!(found.contains("offset=1\">1</a>"), "{found}");
     let found = search(browser, "find=large-%5B12%5D&kind=pattern&order=oldest").await?;
     for hit in ["<mark>large-1</mark>", "<mark>large-2</mark>"] {

@@ -162,3 +162,34 @@ async fn change_partitions(browser: &mut Browser) -> Result<()> {
     let deleted = browser.post(records, "offsets=0:10&name=orders").await?;
     deleted.has(&["1 partition of orders", "20 records"])
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn topics_are_sorted_by_records_or_size_and_compacted_ones_are_marked() -> Result<()> {
+    let cluster = Cluster::start_with(tidelog_tests::ClusterOptions {
+        brokers: 1,
+        ..Default::default()
+    })
+    .await?;
+    let compact = "cleanup.policy=compact";
+    cluster.command(&["topic", "create", "empty", "--config", compact])?;
+    cluster.command(&["topic", "create", "large", "many"])?;
+    cluster.command(&["produce", "large", &"x".repeat(5_000)])?;
+    for value in ["a", "b"] {
+        cluster.command(&["produce", "many", value])?;
+    }
+    let mut browser = Browser::new(cluster.broker(1).http);
+    for (sort, expected) in [
+        ("records", ["many", "large", "empty"]),
+        ("size", ["large", "many", "empty"]),
+    ] {
+        wait::until(sort, RECOVERY_LIMIT, async || {
+            let page = browser.get(&format!("/ui/topics?sort={sort}")).await?;
+            page.has(&["empty</a> <span class=\"tag\">compacted"])?;
+            ensure!(page.text.matches(">compacted<").count() == 1);
+            let positions = expected.map(|name| page.text.find(&format!(">{name}</a>")));
+            Ok((positions[0].is_some() && positions.is_sorted()).then_some(()))
+        })
+        .await?;
+    }
+    Ok(())
+}

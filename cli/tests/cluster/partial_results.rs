@@ -1,1 +1,159 @@
-//! The console and the command line say when a result is incomplete.
+//! The console and the command line never present partial knowledge as complete.
+
+use super::RECOVERY_LIMIT;
+use super::operator_commands::{json, refused};
+use super::share_fetch::member::Member;
+use anyhow::{Result, ensure};
+use tidelog_client::{Admin, Assignor, GroupConfig, GroupProtocol, TopicPartition};
+use tidelog_tests::broker::http_get;
+use tidelog_tests::browser::Browser;
+use tidelog_tests::client_suite::ground::{client, create, member, write};
+use tidelog_tests::{Cluster, ClusterOptions, group, topics, wait};
+
+async fn one_broker() -> Result<Cluster> {
+    Cluster::start_with(ClusterOptions {
+        brokers: 1,
+        settings: vec![("group.initial.rebalance.delay.ms".into(), "0".into())],
+        ..ClusterOptions::default()
+    })
+    .await
+}
+
+/// Reloads a page until it has all `parts`, and returns it.
+async fn shows(cluster: &Cluster, place: &str, parts: &[&str]) -> Result<String> {
+    let mut browser = Browser::new(cluster.broker(1).http);
+    wait::until(place, RECOVERY_LIMIT, async || {
+        let page = browser.get(place).await?;
+        page.has(parts)?;
+        Ok(Some(page.text))
+    })
+    .await
+}
+
+fn set(cluster: &Cluster, group: &str, setting: &str) -> Result<()> {
+    let alter = ["group", "alter", group, "--set", setting];
+    cluster.command(&alter).map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lists_say_that_they_are_incomplete_during_an_outage() -> Result<()> {
+    let mut cluster = Cluster::start().await?;
+    topics::create(&cluster, "jobs", 1, 3).await?;
+    cluster.command(&["produce", "jobs", "job"])?;
+    set(&cluster, "workers", "share.auto.offset.reset=earliest")?;
+    cluster.command(&["queue", "take", "workers", "--topic", "jobs"])?;
+    cluster.broker_mut(2).kill()?;
+    cluster.broker_mut(3).kill()?;
+
+    for place in ["/ui/queues", "/ui/groups", "/ui/topics/jobs/groups"] {
+        let page = shows(&cluster, place, &["This list is incomplete"]).await?;
+        let claims_none = page.contains("There is no") || page.contains("No group has");
+        ensure!(!claims_none, "{page}");
+    }
+    shows(&cluster, "/ui/jump?find=work", &["cannot be listed"]).await?;
+    shows(&cluster, "/ui/", &["cover only 1 of 3 brokers"]).await?;
+    let survivor = cluster.broker(1).kafka.to_string();
+    for command in [["queue", "list"], ["group", "list"], ["group", "lag"]] {
+        let error = refused(&survivor, &command)?;
+        ensure!(error.contains("the output is incomplete"), "{error}");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lag_without_some_partitions_is_a_lower_bound() -> Result<()> {
+    let mut cluster = Cluster::start().await?;
+    let bootstrap = cluster.bootstrap();
+    topics::create(&cluster, "orders", 3, 1).await?;
+    write(&bootstrap, "orders", 3, 0..30).await?;
+    let admin = Admin::new(client(&bootstrap)).await?;
+    let offsets = (0..3).map(|index| (TopicPartition::new("orders", index), 0));
+    let offsets = offsets.collect();
+    admin.alter_group_offsets("billing", &offsets).await?;
+    cluster.broker_mut(3).kill()?;
+
+    for place in ["/ui/groups", "/ui/groups/billing"] {
+        shows(&cluster, place, &["at least 20"]).await?;
+    }
+    let error = cluster.refused(&["group", "describe", "billing"])?;
+    ensure!(error.contains("is not counted"), "{error}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_has_one_lag_everywhere() -> Result<()> {
+    let cluster = one_broker().await?;
+    let bootstrap = cluster.bootstrap();
+    create(&bootstrap, "orders", 4).await?;
+    write(&bootstrap, "orders", 4, 0..600).await?;
+    let admin = Admin::new(client(&bootstrap)).await?;
+    let groups = [
+        (
+            "classic",
+            GroupProtocol::Classic {
+                assignors: vec![Assignor::Range],
+            },
+        ),
+        ("modern", GroupProtocol::Consumer { assignor: None }),
+    ];
+    let mut members = Vec::new();
+    for (name, protocol) in groups.clone() {
+        let offsets = [(TopicPartition::new("orders", 0), 100)].into();
+        admin.alter_group_offsets(name, &offsets).await?;
+        let config = GroupConfig::new(name).with_protocol(protocol);
+        let mut consumer = member(&bootstrap, config.with_auto_commit(None)).await?;
+        consumer.subscribe(["orders"]).await?;
+        consumer.next_record().await?;
+        members.push(consumer);
+    }
+    for (name, _) in groups {
+        let described = json(&bootstrap, &["group", "describe", name])?;
+        ensure!(described[0]["lag"] == 500, "{described:?}");
+        let page = format!("/ui/groups/{name}");
+        shows(&cluster, &page, &["<dt>Lag</dt><dd>500</dd>"]).await?;
+        let metric = format!("tidelog_consumer_group_lag{{group=\"{name}\"}} 500\n");
+        wait::until(&metric, RECOVERY_LIMIT, async || {
+            let (_, metrics) = http_get(cluster.broker(1).http, "/metrics").await?;
+            Ok(metrics.contains(&metric).then_some(()))
+        })
+        .await?;
+        let row = format!("{name}</a></td><td class=\"number\">500<");
+        shows(&cluster, "/ui/", &[&row]).await?;
+    }
+    let page = shows(&cluster, "/ui/topics/orders/groups", &[">500<"]).await?;
+    ensure!(page.matches(">500<").count() == 2, "{page}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_queue_shows_its_current_counts_and_its_backlog() -> Result<()> {
+    let cluster = one_broker().await?;
+    let bootstrap = cluster.bootstrap();
+    create(&bootstrap, "jobs", 1).await?;
+    write(&bootstrap, "jobs", 1, 0..14).await?;
+    let enable = "errors.deadletterqueue.group.enable=true";
+    cluster.command(&["topic", "create", "dlq.jobs", "--config", enable])?;
+    set(&cluster, "workers", "share.auto.offset.reset=earliest")?;
+    set(
+        &cluster,
+        "workers",
+        "errors.deadletterqueue.topic.name=dlq.jobs",
+    )?;
+    let take = ["queue", "take", "workers", "--topic", "jobs"];
+    cluster.command(&[&take[..], &["-n", "4", "--reject"]].concat())?;
+    let page = "/ui/queues/workers";
+    shows(&cluster, page, &["Dead letters written</dt><dd>4<"]).await?;
+    cluster.command(&["queue", "redrive", "workers", "-n", "3", "--execute"])?;
+    shows(&cluster, "/ui/", &["13 waiting records and no workers"]).await?;
+    let idle = shows(&cluster, page, &["queue peek workers", "<svg"]).await?;
+    ensure!(!idle.contains("queue take"), "{idle}");
+
+    let broker = group::coordinator(&cluster, "workers").await?.kafka;
+    let mut worker = Member::connect(broker, "jobs", "workers", "worker").await?;
+    let mut request = worker.request(Vec::new());
+    (request.max_records, request.share_acquire_mode) = (2, 1);
+    worker.send(&request).await?;
+    let counts = ["Waiting\">11<", "In flight\">2<", "Dead letters\">1<"];
+    shows(&cluster, "/ui/queues", &counts).await?;
+    Ok(())
+}

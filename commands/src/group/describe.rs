@@ -1,6 +1,6 @@
 //! `tidelog group describe`: one group's members and partitions.
 
-use super::dash;
+use super::{dash, fail_if_incomplete};
 use crate::color::plain;
 use crate::output::Table;
 use crate::queue;
@@ -46,11 +46,11 @@ pub async fn describe(admin: &Admin, group: &str, json: bool) -> Result<()> {
         });
         let line = json!({
             "group": description.group_id, "state": description.state, "type": description.kind,
-            "assignor": description.assignor, "lag": lag.unwrap_or(0),
+            "assignor": description.assignor, "lag": if progress.is_empty() { Some(0) } else { lag },
             "members": members.collect::<Vec<_>>(), "partitions": partitions.collect::<Vec<_>>(),
         });
         writeln!(out, "{line}")?;
-        return Ok(());
+        return fail_if_incomplete(bounds.gap());
     }
     let number = |number: Option<i64>| number.map_or("-".to_owned(), |n| n.to_string());
     writeln!(out, "group     {}", plain(&description.group_id))?;
@@ -85,7 +85,7 @@ pub async fn describe(admin: &Admin, group: &str, json: bool) -> Result<()> {
         }
         table.print(&mut out)?;
     }
-    Ok(())
+    fail_if_incomplete(bounds.gap())
 }
 
 fn names(tasks: &[StreamsTask]) -> Vec<String> {

@@ -1,13 +1,14 @@
 //! `tidelog group lag`: how far all groups lag behind, the worst first.
 
-use super::dash;
+use super::{dash, fail_if_incomplete};
 use crate::color::plain;
 use crate::output::Table;
-use anyhow::{Result, bail};
+use anyhow::Result;
 use serde_json::json;
 use std::cmp::Reverse;
 use std::io::Write;
 use tidelog_client::Admin;
+use tidelog_groups::listing;
 use tidelog_groups::progress::{Bounds, Progress, known, reads_topics, total};
 
 /// A group with what waits for it.
@@ -23,7 +24,7 @@ struct Row {
 /// # Errors
 /// When a group cannot be asked; the others are shown nevertheless.
 pub async fn lag(admin: &Admin, json: bool) -> Result<()> {
-    let listed = admin.list_groups().await?;
+    let (listed, gap) = listing::groups(admin).await?;
     let reading = listed.iter().filter(|group| reads_topics(group));
     let names: Vec<&str> = reading.map(|group| &*group.group_id).collect();
     let (mut found, mut failed) = (Vec::new(), Vec::new());
@@ -50,17 +51,8 @@ pub async fn lag(admin: &Admin, json: bool) -> Result<()> {
     // Stable: groups that lag alike stay in the order of their names.
     rows.sort_by_key(|row| Reverse(row.lag));
     print(rows, json)?;
-    if bounds.leaderless > 0 {
-        eprintln!(
-            "tidelog: {} partitions have no leader, and what waits there is not counted; `tidelog \
-             cluster status` shows them",
-            bounds.leaderless
-        );
-    }
-    if !failed.is_empty() {
-        bail!("{}", failed.join("; "));
-    }
-    Ok(())
+    failed.extend(gap.iter().map(ToString::to_string));
+    fail_if_incomplete(failed.into_iter().chain(bounds.gap()))
 }
 
 fn print(rows: Vec<Row>, json: bool) -> Result<()> {

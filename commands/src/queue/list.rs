@@ -1,21 +1,27 @@
 //! `tidelog queue list`.
 
-use super::status::{self, or_dash, span};
+use super::status::{or_dash, span};
 use crate::color::plain;
 use crate::date_time::now_ms;
+use crate::group::fail_if_incomplete;
 use crate::output::Table;
-use anyhow::{Result, bail};
+use anyhow::Result;
 use serde_json::json;
 use std::io::Write;
 use tidelog_client::Admin;
+use tidelog_groups::queue::known;
+use tidelog_groups::{SHARE, listing};
 
 /// # Errors
 /// When a queue cannot be asked; the others are shown nevertheless.
 pub async fn list(admin: &Admin, json: bool) -> Result<()> {
-    let mut failed = Vec::new();
+    let (groups, gap) = listing::groups(admin).await?;
+    let queues = groups.into_iter().filter(|group| group.kind == SHARE);
+    let names: Vec<String> = queues.map(|group| group.group_id).collect();
+    let mut failed: Vec<String> = gap.iter().map(ToString::to_string).collect();
     let mut table = Table::new(["QUEUE", "STATE", "MEMBERS", "DEPTH", "IN FLIGHT", "OLDEST"]);
     let mut out = std::io::stdout().lock();
-    for (name, known) in status::all(admin).await? {
+    for (name, known) in known(admin, &names).await {
         let known = match known {
             Ok(known) => known,
             Err(error) => {
@@ -47,8 +53,5 @@ pub async fn list(admin: &Admin, json: bool) -> Result<()> {
     if !json {
         table.print(&mut out)?;
     }
-    if !failed.is_empty() {
-        bail!("not all is counted: {}", failed.join("; "));
-    }
-    Ok(())
+    fail_if_incomplete(failed)
 }

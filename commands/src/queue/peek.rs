@@ -2,6 +2,7 @@
 
 use super::records::{Printer, Printing};
 use super::status;
+use crate::group::fail_if_incomplete;
 use anyhow::Result;
 use clap::Args;
 use tidelog_client::{Admin, ClientConfig};
@@ -32,6 +33,7 @@ impl Peek {
         let mut reader = Reader::new(&client.into()).await?;
         let mut printer = Printer::new(&self.printing, json);
         let print = |records: Vec<_>| records.iter().try_for_each(|record| printer.print(record));
-        next_records::each(admin, &mut reader, &known, self.max_records, print).await
+        next_records::each(admin, &mut reader, &known, self.max_records, print).await?;
+        fail_if_incomplete(known.silent.iter().map(ToString::to_string))
     }
 }

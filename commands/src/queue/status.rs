@@ -1,8 +1,8 @@
 //! Finding queues, and how what is known of them is told.
 
 use anyhow::{Result, bail};
-use tidelog_client::{Admin, Error};
-use tidelog_groups::queue::{Known, known};
+use tidelog_client::Admin;
+use tidelog_groups::queue::Known;
 use tidelog_groups::{DEAD, SHARE};
 
 /// # Errors
@@ -20,17 +20,6 @@ pub async fn find(admin: &Admin, group: &str) -> Result<Known> {
         );
     }
     Ok(Known::of(admin, description).await?)
-}
-
-/// Asks for all queues. One that ended meanwhile is left out.
-///
-/// # Errors
-/// The outer one when nobody can be asked; one for each queue of which nobody could tell.
-pub async fn all(admin: &Admin) -> Result<Vec<(String, Result<Known, Error>)>> {
-    let listed = admin.list_groups().await?.into_iter();
-    let names = listed.filter(|group| group.kind == SHARE);
-    let names: Vec<String> = names.map(|group| group.group_id).collect();
-    Ok(known(admin, &names).await)
 }
 
 /// A span of time in its two largest units: `3d4h`, `2m5s`, `0s`.

@@ -90,7 +90,7 @@ impl Take {
             );
         }
         let given_up = known.sum(|queue| queue.dead.into()).unwrap_or(0);
-        let is_over = known.depth() == i64::try_from(given_up).ok();
+        let is_over = known.silent.is_empty() && known.depth() == i64::try_from(given_up).ok();
         Ok((!is_over).then_some(topics))
     }
 

@@ -115,6 +115,13 @@ pub fn of_setting(name: &str, value: &str) -> Option<String> {
     }
 }
 
+/// A sum to which not every partition may have contributed.
+#[must_use]
+pub fn at_least(sum: impl Number, is_partial: bool) -> String {
+    let bound = if is_partial { "at least " } else { "" };
+    format!("{bound}{}", count(sum))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

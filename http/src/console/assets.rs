@@ -35,6 +35,7 @@ const ASSETS: &[Asset] = &[
     asset!("icon.svg", "image/svg+xml"),
     asset!("console.js", SCRIPT),
     asset!("copies.js", SCRIPT),
+    asset!("details.js", SCRIPT),
     asset!("jump.js", SCRIPT),
     asset!("keys.js", SCRIPT),
     asset!("make.js", SCRIPT),

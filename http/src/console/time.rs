@@ -41,6 +41,18 @@ impl Moment {
         self.0.strftime("%Y-%m-%d %H:%M:%S UTC").to_string()
     }
 
+    /// `2026-01-02T03:04:05.678Z`.
+    #[must_use]
+    pub fn exact_iso(&self) -> String {
+        self.0.strftime("%Y-%m-%dT%H:%M:%S%.3fZ").to_string()
+    }
+
+    /// `2026-01-02 03:04:05.678 UTC`.
+    #[must_use]
+    pub fn exact_text(&self) -> String {
+        self.0.strftime("%Y-%m-%d %H:%M:%S%.3f UTC").to_string()
+    }
+
     /// `03:04 UTC`, where the day is clear.
     #[must_use]
     pub fn clock(&self) -> String {
@@ -57,6 +69,8 @@ mod tests {
         let moment = Moment::of_ms(1_767_323_045_678);
         assert_eq!(moment.iso(), "2026-01-02T03:04:05Z");
         assert_eq!(moment.text(), "2026-01-02 03:04:05 UTC");
+        assert_eq!(moment.exact_iso(), "2026-01-02T03:04:05.678Z");
+        assert_eq!(Moment::of_ms(0).exact_text(), "1970-01-01 00:00:00.000 UTC");
         assert_eq!(moment.clock(), "03:04 UTC");
         assert_eq!(moment.ms(), 1_767_323_045_678);
     }

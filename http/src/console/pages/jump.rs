@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_client::GroupListing;
+use tidelog_groups::listing;
 use tokio::time::timeout;
 
 /// Of topics, and of groups.
@@ -41,6 +42,7 @@ struct Page {
     frame: Frame,
     find: String,
     found: Vec<Found>,
+    lacks_groups: bool,
 }
 
 async fn find(
@@ -50,6 +52,7 @@ async fn find(
 ) -> Result<Response> {
     let wanted = find.trim().to_lowercase();
     let mut found = pages(&wanted);
+    let mut lacks_groups = false;
     if !wanted.is_empty() {
         let topics = visit.console.house.topics(&visit.person);
         let topics = best(&wanted, topics.into_iter().map(|topic| topic.name));
@@ -58,16 +61,30 @@ async fn find(
             kind: "topic",
             name,
         }));
-        found.extend(groups(&visit, &wanted).await);
+        let (listed, is_complete) = list_groups(&visit).await;
+        lacks_groups = !is_complete;
+        found.extend(groups(&listed, &wanted));
     }
     let accepted = asked.get(header::ACCEPT);
     if accepted.is_some_and(|accepted| accepted == "application/json") {
         let text = serde_json::to_string(&found);
         let text = text.map_err(|error| Trouble::Failed(error.to_string()))?;
-        return Ok(([(header::CONTENT_TYPE, "application/json")], text).into_response());
+        let headers = [
+            (header::CONTENT_TYPE.as_str(), "application/json"),
+            ("tidelog-incomplete", if lacks_groups { "1" } else { "0" }),
+        ];
+        return Ok((headers, text).into_response());
     }
     let frame = visit.frame(Section::None, "Go to");
-    render(&visit, &Page { frame, find, found })
+    render(
+        &visit,
+        &Page {
+            frame,
+            find,
+            found,
+            lacks_groups,
+        },
+    )
 }
 
 /// Those of the menu.
@@ -82,12 +99,16 @@ fn pages(wanted: &str) -> Vec<Found> {
     found.collect()
 }
 
-/// Groups and queues; none where the brokers do not tell.
-async fn groups(visit: &Visit, wanted: &str) -> Vec<Found> {
-    let listed = async { visit.admin().await?.list_groups().await.map_err(Into::into) };
-    let listed: Result<Vec<GroupListing>> =
-        timeout(GROUPS_LIMIT, listed).await.unwrap_or(Ok(vec![]));
-    let listed = listed.unwrap_or_default();
+/// The groups and queues that are listed in time, and whether those are all.
+async fn list_groups(visit: &Visit) -> (Vec<GroupListing>, bool) {
+    let listed = async { listing::groups(&*visit.admin().await.ok()?).await.ok() };
+    match timeout(GROUPS_LIMIT, listed).await {
+        Ok(Some((groups, gap))) => (groups, gap.is_none()),
+        _ => (Vec::new(), false),
+    }
+}
+
+fn groups(listed: &[GroupListing], wanted: &str) -> Vec<Found> {
     let is_queue = |name: &String| {
         let mut same = listed.iter().filter(|group| group.group_id == *name);
         same.any(|group| group.kind == "share")

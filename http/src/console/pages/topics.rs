@@ -9,18 +9,24 @@ use axum::Router;
 use axum::extract::Query;
 use axum::response::Response;
 use axum::routing::get;
+use futures_util::future::join_all;
 use serde::Deserialize;
 use std::cmp::Reverse;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tidelog_client::{Operation, ResourceKind};
+use tidelog_client::{ConfigResource, Operation, ResourceKind};
+use tokio::time::timeout;
 
 const ROWS: usize = 50;
 /// The page does not wait longer for figures.
 const FIGURES_LIMIT: Duration = Duration::from_secs(1);
-/// The address of the list by partitions has it.
+/// The same when the figures of all topics are needed to sort them.
+const SORT_LIMIT: Duration = Duration::from_secs(5);
+/// The values of `sort`, beside the default order by name.
 const BY_PARTITIONS: &str = "partitions";
+const BY_RECORDS: &str = "records";
+const BY_SIZE: &str = "size";
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new().route("/ui/topics", get(list))
@@ -31,7 +37,7 @@ pub fn routes() -> Router<Arc<Console>> {
 struct Which {
     /// Part of the name.
     find: String,
-    /// By name, or [`BY_PARTITIONS`], the most first.
+    /// By name, or by a column with the largest value first.
     sort: String,
     /// `shown`, or they are left out.
     internal: String,
@@ -44,15 +50,24 @@ impl Which {
         self.internal == "shown"
     }
 
-    fn is_by_partitions(&self) -> bool {
-        self.sort == BY_PARTITIONS
+    fn is_by_name(&self) -> bool {
+        ![BY_PARTITIONS, BY_RECORDS, BY_SIZE].contains(&&*self.sort)
+    }
+
+    /// The figure to sort by, if the brokers must be asked for it.
+    fn figure(&self) -> Option<fn(&Held) -> Option<i64>> {
+        match &*self.sort {
+            BY_RECORDS => Some(|held| held.records),
+            BY_SIZE => Some(|held| held.bytes),
+            _ => None,
+        }
     }
 
     /// The address of the same list in another order, or with other topics.
     fn with(&self, sort: &str, internal: bool) -> String {
         let mut address = format!("/ui/topics?find={}", encoded(&self.find));
-        if sort == BY_PARTITIONS {
-            address += "&sort=partitions";
+        if !sort.is_empty() {
+            address += &format!("&sort={}", encoded(sort));
         }
         if internal {
             address += "&internal=shown";
@@ -67,7 +82,7 @@ impl Which {
         let found = topics.len();
         topics.retain(|topic| self.has_internal() || !topic.is_internal);
         let hidden = found - topics.len();
-        if self.is_by_partitions() {
+        if self.sort == BY_PARTITIONS {
             topics.sort_by_key(|topic| Reverse(topic.partitions));
         }
         (topics, hidden)
@@ -77,6 +92,7 @@ impl Which {
 struct Row {
     topic: Listed,
     held: Held,
+    is_compacted: bool,
 }
 
 #[derive(Template)]
@@ -92,6 +108,8 @@ struct Page {
     may_create: bool,
     found: usize,
     hidden: usize,
+    /// Topics that are listed last because the figure to sort by is unknown.
+    unsorted: usize,
     page: usize,
     pages: usize,
 }
@@ -110,11 +128,25 @@ async fn list(visit: Visit, Query(which): Query<Which>) -> Result<Response> {
     let found = topics.len();
     let pages = found.div_ceil(ROWS).max(1);
     let page = which.page.unwrap_or(1).clamp(1, pages);
-    let shown = topics.into_iter().skip((page - 1) * ROWS).take(ROWS);
+    let skipped = (page - 1) * ROWS;
+    let (mut rows, unsorted): (Vec<Row>, _) = match which.figure() {
+        Some(figure) => {
+            let mut all = with_figures(&visit, topics, SORT_LIMIT).await;
+            all.sort_by_key(|row| Reverse(figure(&row.held)));
+            let unsorted = all.iter().filter(|row| figure(&row.held).is_none()).count();
+            (all.into_iter().skip(skipped).take(ROWS).collect(), unsorted)
+        }
+        None => {
+            let shown = topics.into_iter().skip(skipped).take(ROWS).collect();
+            (with_figures(&visit, shown, FIGURES_LIMIT).await, 0)
+        }
+    };
+    mark_compacted(&visit, &mut rows).await;
     let page = Page {
         frame: visit.frame(Section::Topics, "Topics"),
         base: format!("{}&", which.with(&which.sort, which.has_internal())),
-        rows: with_figures(&visit, shown.collect()).await,
+        rows,
+        unsorted,
         has_sizes: visit.may(Operation::Describe, (ResourceKind::Cluster, CLUSTER)),
         may_create: may_create(&visit),
         which,
@@ -127,24 +159,56 @@ async fn list(visit: Visit, Query(which): Query<Which>) -> Result<Response> {
 }
 
 /// What does not come in time is not there; the list is.
-async fn with_figures(visit: &Visit, topics: Vec<Listed>) -> Vec<Row> {
+async fn with_figures(visit: &Visit, topics: Vec<Listed>, limit: Duration) -> Vec<Row> {
     let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
     let asked = async {
         let admin = visit.admin().await.ok()?;
-        let known = admin.existing_topics(&names).await.ok()?;
-        let contents = admin.contents(&known, FIGURES_LIMIT).await;
+        // The client keeps refreshing topics that it was asked for by name.
+        let known = if names.len() <= ROWS {
+            admin.existing_topics(&names).await.ok()?
+        } else {
+            let names: HashSet<&String> = names.iter().collect();
+            let mut all = admin.list_topics().await.ok()?;
+            all.retain(|topic| names.contains(&topic.name));
+            all
+        };
+        let contents = admin.contents(&known, limit).await;
         let held = known
             .iter()
             .map(|topic| (topic.name.clone(), Held::of(topic, &contents)));
         Some(held.collect())
     };
-    let held = tokio::time::timeout(FIGURES_LIMIT + FIGURES_LIMIT / 2, asked).await;
+    let held = timeout(limit + limit / 2, asked).await;
     let mut held: HashMap<String, Held> = held.ok().flatten().unwrap_or_default();
     let rows = topics.into_iter().map(|topic| Row {
         held: held.remove(&topic.name).unwrap_or_default(),
+        is_compacted: false,
         topic,
     });
     rows.collect()
+}
+
+/// Needs the DescribeConfigs permission on each topic.
+async fn mark_compacted(visit: &Visit, rows: &mut [Row]) {
+    let Ok(admin) = visit.admin().await else {
+        return;
+    };
+    let admin = &admin;
+    let may_ask = |row: &&mut Row| {
+        visit.may(
+            Operation::DescribeConfigs,
+            (ResourceKind::Topic, &row.topic.name),
+        )
+    };
+    let each = rows.iter_mut().filter(may_ask).map(|row| async move {
+        let topic = ConfigResource::Topic(row.topic.name.clone());
+        let settings = admin.describe_configs(&topic).await.unwrap_or_default();
+        let policy = settings.into_iter().find(|s| s.name == "cleanup.policy");
+        let policy = policy.and_then(|policy| policy.value);
+        row.is_compacted = policy.is_some_and(|policy| policy.contains("compact"));
+    });
+    // The list is more important than its tags.
+    let _ = timeout(FIGURES_LIMIT, join_all(each.collect::<Vec<_>>())).await;
 }
 
 #[cfg(test)]

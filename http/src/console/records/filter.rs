@@ -3,7 +3,7 @@
 
 use super::Found;
 use super::path::Path;
-use super::shown::{Part, Shown, around};
+use super::shown::{Part, Shown, around, rendered, without_schema_id};
 use regex::bytes::{Regex, RegexBuilder};
 use serde::Deserialize;
 use std::ops::Range;
@@ -20,16 +20,16 @@ pub enum Kind {
     Text,
     /// A regular expression.
     Pattern,
-    /// `PLACE = VALUE`.
+    /// A comparison such as `user.id >= 17`.
     Json,
 }
 
 impl Kind {
     /// Kind, word in addresses, word on pages.
     pub const ALL: [(Kind, &'static str, &'static str); 3] = [
-        (Kind::Text, "text", "this text"),
-        (Kind::Pattern, "pattern", "this regular expression"),
-        (Kind::Json, "json", "this value in JSON"),
+        (Kind::Text, "text", "Text"),
+        (Kind::Pattern, "pattern", "Regular expression"),
+        (Kind::Json, "json", "JSON condition"),
     ];
 
     pub fn word(self) -> &'static str {
@@ -103,17 +103,25 @@ impl Filter {
         let headers = record.headers.iter().filter(|_| self.in_headers);
         let in_key = || {
             let key = key?;
-            Some(Hit::Key(around(key, Part::Key, self.place(key)?)))
+            Some(Hit::Key(around(
+                key,
+                Part::Key,
+                self.place(key, Part::Key)?,
+            )))
         };
         let in_value = || {
             let value = value?;
-            Some(Hit::Value(around(value, Part::Value, self.place(value)?)))
+            Some(Hit::Value(around(
+                value,
+                Part::Value,
+                self.place(value, Part::Value)?,
+            )))
         };
         let in_header = || {
             headers.into_iter().find_map(|header| {
                 let value = header.value.as_deref().unwrap_or_default();
-                let by_name = || self.place(header.key.as_bytes()).map(|_| 0..0);
-                let place = self.place(value).or_else(by_name)?;
+                let by_name = || self.place(header.key.as_bytes(), Part::Value).map(|_| 0..0);
+                let place = self.place(value, Part::Value).or_else(by_name)?;
                 let shown = around(value, Part::Value, place);
                 Some(Hit::Header(header.key.clone(), shown))
             })
@@ -121,11 +129,17 @@ impl Filter {
         in_key().or_else(in_value).or_else(in_header)
     }
 
-    fn place(&self, bytes: &[u8]) -> Option<Range<usize>> {
+    fn place(&self, bytes: &[u8], part: Part) -> Option<Range<usize>> {
         match &self.sought {
-            Sought::Pattern(pattern) => pattern.find(bytes).map(|found| found.range()),
+            Sought::Pattern(pattern) => {
+                let in_bytes = pattern.find(bytes).map(|found| found.range());
+                in_bytes.or_else(|| {
+                    let displayed = rendered(bytes, part)?;
+                    pattern.is_match(displayed.as_bytes()).then_some(0..0)
+                })
+            }
             // It may be anywhere: its beginning is shown.
-            Sought::Value(path) => path.is_in(bytes).then_some(0..0),
+            Sought::Value(path) => path.is_in(without_schema_id(bytes)).then_some(0..0),
         }
     }
 }
@@ -167,6 +181,21 @@ mod tests {
         assert_eq!(hit(Kind::Json, "id = 18"), None);
         assert!(matches!(hit(Kind::Text, "shop"), Some(Hit::Header(name, _)) if name == "source"));
         assert!(matches!(hit(Kind::Text, "SOURCE"), Some(Hit::Header(..))));
+    }
+
+    #[test]
+    fn binary_data_is_found_by_the_text_that_lists_show() {
+        let mut found = record();
+        found.record.key = Some(70_594_i32.to_be_bytes().to_vec().into());
+        found.record.value = Some(vec![0xca, 0xfe, 0x01].into());
+        let hit = |kind, text: &str, found| Filter::new(kind, text).expect(text).find(found);
+        let key = hit(Kind::Text, "70594", &found);
+        assert!(matches!(key, Some(Hit::Key(shown)) if shown.text == "70594"));
+        assert!(hit(Kind::Pattern, "^705", &found).is_some());
+        assert!(hit(Kind::Text, "CA FE", &found).is_some());
+        let mut framed = record();
+        framed.record.value = Some(b"\0\0\0\0\x07{\"id\":17}".as_slice().into());
+        assert!(hit(Kind::Json, "id = 17", &framed).is_some());
     }
 
     #[test]

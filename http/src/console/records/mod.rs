@@ -4,6 +4,7 @@
 //! [`walk`] joins all of them to pages, and [`search`] goes through them with a [`filter`]. What
 //! comes of it is made text by [`shown`], and lines of lists by [`row`].
 
+mod condition;
 pub mod cursor;
 pub mod filter;
 mod indent;

@@ -1,6 +1,7 @@
 //! A place in JSON, such as `user.id` or `items[0].price`, and whether a value is there. The text is
 //! read once from its beginning to its end, and nothing but what lies at the place is kept.
 
+use super::condition::Condition;
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::Value;
 use std::fmt;
@@ -14,25 +15,25 @@ enum Step {
 }
 
 /// A place and the value that is looked for there.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub struct Path {
     steps: Vec<Step>,
-    value: String,
+    condition: Condition,
 }
 
 impl Path {
-    /// Of `user.id = 17`. The value is compared as text; quotes around it may be left out.
+    /// Parses a comparison such as `user.id = 17`. Quotes around a plain value are optional.
     ///
     /// # Errors
     /// When it has another form, in words.
     pub fn parse(text: &str) -> Result<Path, String> {
         let wrong = || {
-            let example =
-                "write a place and its value, such as user.id = 17 or items[*].name = tea";
-            format!("“{text}” is no place in JSON: {example}")
+            format!(
+                "“{text}” is not a supported JSON condition. Write one path, one of = != < <= > >=, \
+                 and one value, such as user.id = 17 or items[*].name != \"green tea\"."
+            )
         };
-        let (place, value) = text.split_once('=').ok_or_else(wrong)?;
-        let place = place.trim();
+        let (place, condition) = Condition::split(text).ok_or_else(wrong)?;
         let place = place.strip_prefix('$').unwrap_or(place);
         let mut steps = Vec::new();
         for part in place.split('.') {
@@ -40,7 +41,7 @@ impl Path {
             match name {
                 "" => {}
                 "*" => steps.push(Step::Any),
-                name => steps.push(Step::Name(name.to_owned())),
+                name => steps.push(Step::Name(name.trim_matches(['"', '\'']).to_owned())),
             }
             for place in places.split('[').skip(1) {
                 steps.push(match place.strip_suffix(']').ok_or_else(wrong)? {
@@ -49,12 +50,9 @@ impl Path {
                 });
             }
         }
-        let value = value.trim();
-        let quoted = value.strip_prefix('"').and_then(|v| v.strip_suffix('"'));
-        let value = quoted.unwrap_or(value).to_owned();
         match steps.is_empty() {
             true => Err(wrong()),
-            false => Ok(Path { steps, value }),
+            false => Ok(Path { steps, condition }),
         }
     }
 
@@ -62,7 +60,7 @@ impl Path {
     pub fn is_in(&self, json: &[u8]) -> bool {
         let here = Here {
             steps: &self.steps,
-            value: &self.value,
+            condition: &self.condition,
         };
         let mut reader = serde_json::Deserializer::from_slice(json);
         here.deserialize(&mut reader).unwrap_or(false)
@@ -72,19 +70,7 @@ impl Path {
 #[derive(Clone, Copy)]
 struct Here<'a> {
     steps: &'a [Step],
-    value: &'a str,
-}
-
-impl Here<'_> {
-    fn is(self, value: &Value) -> bool {
-        match value {
-            Value::String(text) => text == self.value,
-            other => {
-                let written = other.to_string();
-                written == self.value
-            }
-        }
-    }
+    condition: &'a Condition,
 }
 
 impl<'de> DeserializeSeed<'de> for Here<'_> {
@@ -94,7 +80,7 @@ impl<'de> DeserializeSeed<'de> for Here<'_> {
         match self.steps {
             [] => {
                 let value = <Value as serde::Deserialize>::deserialize(value)?;
-                Ok(self.is(&value))
+                Ok(self.condition.holds_for(&value))
             }
             _ => value.deserialize_any(self),
         }
@@ -211,8 +197,55 @@ mod tests {
     }
 
     #[test]
+    fn operators_compare_numbers_by_value_and_strings_as_text() {
+        let json = br#"{"status":"new","total":10,"price":3.50,"id":9007199254740993,
+                        "day":"2026-01-02","count":"12","tags":["a"],"ok":true}"#;
+        for (text, is_there) in [
+            (r#"status == "new""#, true),
+            ("status = 'new'", true),
+            (r#""status" = new"#, true),
+            ("status != old", true),
+            ("status != new", false),
+            ("missing != new", false),
+            ("total >= 1", true),
+            ("total > 9", true),
+            ("total < 9", false),
+            ("total <= 10.0", true),
+            ("total != ten", true),
+            ("price = 3.50", true),
+            ("price = 35e-1", true),
+            ("id = 9007199254740992", false),
+            ("day >= 2026-01-01", true),
+            ("count > 9", true),
+            ("status > 9", false),
+            (r#"tags = [ "a" ]"#, true),
+            ("ok = true", true),
+        ] {
+            let path = Path::parse(text).expect(text);
+            assert_eq!(path.is_in(json), is_there, "{text}");
+        }
+    }
+
+    #[test]
     fn what_is_no_place_is_refused_with_an_example() {
-        for text in ["", "a", "= 3", "a[x] = 1", "a[1 = 1"] {
+        for text in [
+            "",
+            "a",
+            "= 3",
+            "a[x] = 1",
+            "a[1 = 1",
+            "a =",
+            "a === 1",
+            "a <> 1",
+            "a => 1",
+            "a =~ x",
+            "a ~= x",
+            "!a = 1",
+            "a = 1 && b = 2",
+            "a = 1 OR b = 2",
+            "a and b = 2",
+            r#"a = "x" and b = "y""#,
+        ] {
             let reason = Path::parse(text).expect_err(text);
             assert!(reason.contains("user.id = 17"), "{reason}");
         }

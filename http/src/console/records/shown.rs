@@ -19,7 +19,7 @@ const MAGIC_BYTES: usize = 5;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Form {
-    /// As they look.
+    /// Detected from the bytes.
     #[default]
     Auto,
     Json,
@@ -31,11 +31,11 @@ pub enum Form {
 impl Form {
     /// Those that can be chosen by hand: form, word in addresses, word on pages.
     pub const ALL: [(Form, &'static str, &'static str); 5] = [
-        (Form::Auto, "auto", "as they look"),
+        (Form::Auto, "auto", "Auto"),
         (Form::Json, "json", "JSON"),
-        (Form::Text, "text", "text"),
-        (Form::Number, "number", "numbers"),
-        (Form::Hex, "hex", "hex"),
+        (Form::Text, "text", "Text"),
+        (Form::Number, "number", "Number"),
+        (Form::Hex, "hex", "Hex"),
     ];
 
     pub fn word(self) -> &'static str {
@@ -169,9 +169,7 @@ pub fn short(bytes: &[u8], part: Part, wanted: Form) -> Shown {
         Form::Number => (number(bytes).unwrap_or_default().to_string(), false),
         Form::Hex => {
             let shown = &read.payload[..read.payload.len().min(SHORT / 3)];
-            let pairs = shown.iter().map(|byte| format!("{byte:02x}"));
-            let pairs: Vec<String> = pairs.collect();
-            (pairs.join(" "), shown.len() < read.payload.len())
+            (hex(shown), shown.len() < read.payload.len())
         }
         _ => {
             // A character has four bytes at most.
@@ -190,6 +188,38 @@ pub fn short(bytes: &[u8], part: Part, wanted: Form) -> Shown {
         is_cut,
         ..Shown::default()
     }
+}
+
+/// `00 ff 1a`.
+fn hex(bytes: &[u8]) -> String {
+    const DIGITS: &[u8; 16] = b"0123456789abcdef";
+    let mut text = String::with_capacity(bytes.len() * 3);
+    for byte in bytes {
+        let digits = [byte >> 4, byte & 15].map(|digit| char::from(DIGITS[usize::from(digit)]));
+        text.extend(digits);
+        text.push(' ');
+    }
+    text.pop();
+    text
+}
+
+/// The text that lists show for bytes that are not text themselves: a number, or hex digits for as
+/// many bytes as a message's page shows.
+pub fn rendered(bytes: &[u8], part: Part) -> Option<String> {
+    if text(bytes).is_some() {
+        return None;
+    }
+    let read = read(bytes, part, Form::Auto);
+    match read.form {
+        Form::Number => number(bytes).map(|number| number.to_string()),
+        Form::Hex => Some(hex(&read.payload[..read.payload.len().min(HEX_BYTES)])),
+        _ => None,
+    }
+}
+
+/// The bytes after a schema registry's prefix, if they have one.
+pub fn without_schema_id(bytes: &[u8]) -> &[u8] {
+    schema(bytes).map_or(bytes, |(_, payload)| payload)
 }
 
 fn cut(text: &str, characters: usize, is_cut: bool) -> (String, bool) {

@@ -25,9 +25,9 @@ pub fn main(told: &[&Told]) -> Vec<Chart> {
                 ("read", &sum(Figure::RecordsRead)),
             ],
         ),
-        Chart::new("Left to read for groups", Unit::Count, &sum(Figure::Lag)),
+        Chart::new("Consumer lag", Unit::Count, &sum(Figure::Lag)),
         Chart::of(
-            "Writes take",
+            "Produce latency",
             Unit::Milliseconds,
             &[
                 ("median", &slowest(Figure::ProduceP50)),
@@ -35,14 +35,14 @@ pub fn main(told: &[&Told]) -> Vec<Chart> {
             ],
         ),
         Chart::of(
-            "Reads take",
+            "Fetch latency",
             Unit::Milliseconds,
             &[
                 ("median", &slowest(Figure::FetchP50)),
                 ("p99", &slowest(Figure::FetchP99)),
             ],
         ),
-        Chart::new("On disk", Unit::Bytes, &sum(Figure::Stored)),
+        Chart::new("Disk usage", Unit::Bytes, &sum(Figure::Stored)),
     ]
 }
 

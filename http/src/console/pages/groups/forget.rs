@@ -1,4 +1,4 @@
-//! Letting a group forget how far it is in some topics.
+//! Deletes a group's offsets in some topics.
 
 use super::Subject;
 use crate::console::amounts::counted;
@@ -25,7 +25,7 @@ struct Page {
 
 async fn ask(visit: Visit, Path(name): Path<String>) -> Result<Response> {
     let group = Subject::find(&visit, &name).await?;
-    let title = format!("Forget topics of {name}");
+    let title = format!("Delete offsets of {name}");
     let frame = visit.frame(group.section(), title);
     render(&visit, &Page { frame, group })
 }
@@ -56,6 +56,6 @@ async fn forget(
         false => admin.delete_group_offsets(&name, &places).await,
     };
     let partitions = counted(places.len(), "partition");
-    let text = format!("{name} has forgotten how far it was in {partitions}.");
+    let text = format!("Deleted the offsets of {name} in {partitions}.");
     Ok(group.answer(&visit, forgotten, (&group.home(), text)))
 }

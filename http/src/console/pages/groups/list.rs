@@ -1,7 +1,7 @@
 //! All consumer groups, a page of them at a time.
 
 use super::{colour, lag};
-use crate::console::amounts::{count, counted};
+use crate::console::amounts::counted;
 use crate::console::{Console, Frame, Result, Section, Visit, encoded, render};
 use askama::Template;
 use axum::Router;
@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidelog_client::{Admin, GroupListing};
 use tidelog_groups::SHARE;
+use tidelog_groups::listing::{self, Gap};
 use tidelog_groups::progress::{Bounds, Known, Progress, reads_topics};
 use tokio::time::timeout;
 
@@ -46,7 +47,7 @@ impl Which {
 /// What takes a question to the group's coordinator.
 struct Figures {
     members: usize,
-    lag: Option<i64>,
+    lag: Option<String>,
     /// The partition in which most waits.
     worst: Option<Progress>,
 }
@@ -69,8 +70,8 @@ impl Row {
         figures.map_or_else(String::new, |figures| figures.members.to_string())
     }
 
-    fn lag(&self) -> Option<i64> {
-        self.figures.as_ref()?.lag
+    fn lag(&self) -> Option<&str> {
+        self.figures.as_ref()?.lag.as_deref()
     }
 
     /// Somebody has not told in time what waits for it.
@@ -93,6 +94,7 @@ struct Page {
     /// Address of the list's other pages, up to their number.
     base: String,
     rows: Vec<Row>,
+    gap: Option<Gap>,
     found: usize,
     page: usize,
     pages: usize,
@@ -106,7 +108,8 @@ impl Page {
 
 async fn list(visit: Visit, Query(which): Query<Which>) -> Result<Response> {
     let admin = visit.admin().await?;
-    let groups = which.choose(admin.list_groups().await?);
+    let (groups, gap) = listing::groups(&admin).await?;
+    let groups = which.choose(groups);
     let found = groups.len();
     let pages = found.div_ceil(ROWS).max(1);
     let page = which.page.unwrap_or(1).clamp(1, pages);
@@ -120,6 +123,7 @@ async fn list(visit: Visit, Query(which): Query<Which>) -> Result<Response> {
         base: format!("/ui/groups?find={}&", encoded(&which.find)),
         find: which.find,
         rows: with_figures(&admin, shown).await,
+        gap,
         found,
         page,
         pages,

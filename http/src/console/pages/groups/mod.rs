@@ -11,7 +11,7 @@ mod spans;
 
 pub use spans::by_topic;
 
-use crate::console::amounts::{counted, duration};
+use crate::console::amounts::{at_least, counted, duration};
 use crate::console::time::Moment;
 use crate::console::{Console, Result, Section, Trouble, Visit, encoded};
 use axum::Router;
@@ -19,7 +19,7 @@ use axum::response::Response;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidelog_client::{Error, ErrorCode, GroupDescription, GroupMember, Operation, ResourceKind};
-use tidelog_groups::progress::Progress;
+use tidelog_groups::progress::{Progress, total};
 use tidelog_groups::reset::progress;
 use tidelog_groups::{DEAD, Offsets, SHARE};
 
@@ -180,10 +180,10 @@ pub fn since(ms: i64) -> String {
     duration(ago / unit * unit)
 }
 
-/// What waits in these partitions; none when no broker tells it of any.
-pub fn lag(progress: &[Progress]) -> Option<i64> {
-    let lags = progress.iter().filter_map(|one| one.lag);
-    lags.reduce(|sum, more| sum + more)
+/// The lag of these partitions as text; none when no partition's lag is known.
+pub fn lag(progress: &[Progress]) -> Option<String> {
+    let is_partial = progress.iter().any(|one| one.lag.is_none());
+    total(progress).map(|sum| at_least(sum, is_partial))
 }
 
 /// How a state is coloured.
@@ -213,8 +213,9 @@ mod tests {
         assert_eq!(lag(&[one(0, None), one(1, None)]), None);
         assert_eq!(
             lag(&[one(0, Some(0)), one(1, None), one(2, Some(3))]),
-            Some(3)
+            Some("at least 3".to_owned())
         );
+        assert_eq!(lag(&[one(0, Some(3))]).as_deref(), Some("3"));
     }
 
     #[test]

@@ -59,7 +59,7 @@ struct Page {
     frame: Frame,
     group: GroupDescription,
     may: May,
-    lag: Option<i64>,
+    lag: Option<String>,
     /// The same in the last hour, where the group is one of those furthest behind.
     lately: Option<Chart>,
     rows: Vec<Row>,
@@ -106,7 +106,7 @@ async fn show(
         frame: visit.frame(Section::Groups, &name),
         may: May::of(&visit, &name),
         rows,
-        lately: lately.map(|lag| Chart::new("Records not read", Unit::Count, &lag)),
+        lately: lately.map(|lag| Chart::new("Lag", Unit::Count, &lag)),
         group: known.description,
         lag,
         unread,

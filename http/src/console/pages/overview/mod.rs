@@ -1,8 +1,10 @@
 //! The first page: whether the cluster is well, how it does, and where to begin.
 
+mod queues;
 mod trouble;
 
 use super::brokers::charts;
+use super::queues::counts::Counts;
 use crate::console::amounts::{count, size};
 use crate::console::chart::{Chart, Unit};
 use crate::console::{Console, Frame, Result, Section, Visit, render};
@@ -11,6 +13,7 @@ use askama::Template;
 use axum::Router;
 use axum::response::Response;
 use axum::routing::get;
+use queues::Backlogs;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use trouble::{Trouble, Weight};
@@ -40,12 +43,13 @@ struct Seen {
     trouble: Vec<Trouble>,
     /// Living brokers.
     alive: usize,
-    /// Those that have told nothing.
-    silent: usize,
+    /// Brokers whose statistics are included.
+    reporting: usize,
     stored_bytes: i64,
     charts: Vec<Chart>,
     busiest: Vec<Busy>,
     latest: Vec<Late>,
+    backlogs: Backlogs,
 }
 
 async fn show(visit: Visit) -> Result<Response> {
@@ -53,9 +57,10 @@ async fn show(visit: Visit) -> Result<Response> {
     let topics = house.topics(&visit.person);
     let has_topics = topics.iter().any(|topic| !topic.is_internal);
     let address = house.address();
+    let (cluster, backlogs) = tokio::join!(house.cluster(&visit.person), Backlogs::find(&visit));
     let page = Page {
         frame: visit.frame(Section::Overview, "Overview"),
-        seen: house.cluster(&visit.person).await.map(Seen::of),
+        seen: cluster.map(|cluster| Seen::of(cluster, backlogs)),
         begin: (!has_topics).then(|| match &*address {
             DEFAULT_ADDRESS => String::new(),
             address => format!(" --bootstrap {address}"),
@@ -66,7 +71,7 @@ async fn show(visit: Visit) -> Result<Response> {
 }
 
 impl Seen {
-    fn of(cluster: Cluster) -> Seen {
+    fn of(cluster: Cluster, mut backlogs: Backlogs) -> Seen {
         let told: Vec<&Told> = cluster
             .brokers
             .iter()
@@ -74,10 +79,14 @@ impl Seen {
             .collect();
         let alive = cluster.brokers.iter().filter(|b| b.trouble.is_none());
         let alive = alive.count();
+        let mut trouble = trouble::find(&cluster);
+        trouble.extend(backlogs.unattended());
+        backlogs.queues.truncate(FIRST);
         Seen {
-            trouble: trouble::find(&cluster),
+            trouble,
+            backlogs,
             alive,
-            silent: alive - told.len().min(alive),
+            reporting: told.len(),
             stored_bytes: told.iter().map(|told| told.stored_bytes).sum(),
             charts: charts::main(&told),
             busiest: busiest(&told),
@@ -91,13 +100,10 @@ impl Seen {
         match self.trouble.first().map(|trouble| trouble.weight) {
             None => (
                 "good",
-                "All is well: every partition has a leader and all its copies.",
+                "The cluster is healthy: every partition has a leader and all replicas are in sync.",
             ),
-            Some(Weight::Warning) => (
-                "warn",
-                "The cluster serves everybody. Something needs care all the same:",
-            ),
-            Some(Weight::Failure) => ("bad", "Something is not served:"),
+            Some(Weight::Warning) => ("warn", "The cluster is available, with warnings:"),
+            Some(Weight::Failure) => ("bad", "Part of the cluster is unavailable:"),
         }
     }
 }

@@ -30,6 +30,7 @@ pub fn find(cluster: &Cluster) -> Vec<Trouble> {
     let mut found = Vec::new();
     found.extend(said(cluster));
     found.extend(away(cluster));
+    found.extend(unresponsive(cluster));
     found.extend(behind(cluster));
     found.extend(stuck(cluster));
     found.sort_by_key(|trouble| std::cmp::Reverse(trouble.weight));
@@ -72,10 +73,26 @@ fn away(cluster: &Cluster) -> impl Iterator<Item = Trouble> {
         let trouble = broker.trouble.as_ref()?;
         Some(Trouble {
             weight: Weight::Warning,
-            text: format!("Broker {} is away: {trouble}", broker.id),
-            remedy: "Start it again with its data folder: it catches up by itself.",
-            place: Some((format!("/ui/brokers/{}", broker.id), "Its page".to_owned())),
+            text: format!("Broker {} is unreachable: {trouble}", broker.id),
+            remedy: "Restart it with its data directory; it catches up automatically.",
+            place: Some((
+                format!("/ui/brokers/{}", broker.id),
+                "Show broker".to_owned(),
+            )),
         })
+    })
+}
+
+/// Without a broker's report, the state of its partitions is unknown.
+fn unresponsive(cluster: &Cluster) -> Option<Trouble> {
+    let brokers = cluster.brokers.iter();
+    let silent = brokers.filter(|broker| broker.trouble.is_none() && broker.told.is_none());
+    let ids: Vec<i32> = silent.map(|broker| broker.id).collect();
+    (!ids.is_empty()).then(|| Trouble {
+        weight: Weight::Warning,
+        text: format!("{} did not report in time", named(&ids)),
+        remedy: "Reload the page.",
+        place: None,
     })
 }
 
@@ -98,31 +115,35 @@ fn behind(cluster: &Cluster) -> Option<Trouble> {
     Some(Trouble {
         weight: Weight::Warning,
         text: format!(
-            "{} with fewer copies than there should be: {first}{more}",
-            counted(count as i64, "partition")
+            "{}: {first}{more}",
+            counted(count as i64, "under-replicated partition")
         ),
-        remedy: "Copies on brokers that are back catch up by themselves.",
+        remedy: "Replicas catch up when their brokers return.",
         place: None,
     })
 }
 
+/// One warning for each queue and cause, however many partitions it affects.
 fn stuck(cluster: &Cluster) -> impl Iterator<Item = Trouble> {
     let told = cluster.brokers.iter().filter_map(|b| b.told.as_ref());
-    told.flat_map(|told| &told.stuck).map(|stuck| Trouble {
-        weight: Weight::Warning,
-        text: format!(
-            "Queue {}: {} of {} cannot become dead letters: {}",
-            stuck.group,
-            counted(stuck.records, "record"),
-            stuck.partition,
-            stuck.trouble
-        ),
-        remedy: "",
-        place: Some((
-            format!("/ui/queues/{}", crate::console::encoded(&stuck.group)),
-            "The queue".to_owned(),
-        )),
-    })
+    let mut records: BTreeMap<(&str, &str), i64> = BTreeMap::new();
+    for stuck in told.flat_map(|told| &told.stuck) {
+        *records.entry((&stuck.group, &stuck.trouble)).or_default() += stuck.records;
+    }
+    records
+        .into_iter()
+        .map(|((group, cause), records)| Trouble {
+            weight: Weight::Warning,
+            text: format!(
+                "Queue {group} cannot write dead letters for at least {}: {cause}",
+                counted(records, "record")
+            ),
+            remedy: "",
+            place: Some((
+                format!("/ui/queues/{}", crate::console::encoded(group)),
+                "Show queue".to_owned(),
+            )),
+        })
 }
 
 /// `Broker 2`, `Brokers 1, 3`.
@@ -135,7 +156,7 @@ fn named(brokers: &[i32]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::figures::{Broker, Told};
+    use crate::figures::{Broker, Stuck, Told};
 
     fn cluster(told: Vec<Option<Told>>) -> Cluster {
         let brokers = told.into_iter().zip(1..).map(|(told, id)| Broker {
@@ -171,7 +192,7 @@ mod tests {
             ),
             (
                 Weight::Warning,
-                "Broker 2 is away: connection refused".to_owned(),
+                "Broker 2 is unreachable: connection refused".to_owned(),
             ),
         ];
         assert_eq!(texts(&cluster), all);
@@ -195,13 +216,38 @@ mod tests {
     }
 
     #[test]
+    fn one_cause_of_stuck_dead_letters_is_one_warning() {
+        let stuck = |partition| Stuck {
+            group: "mail".to_owned(),
+            partition: ("jobs", partition).into(),
+            records: 2,
+            trouble: "no topic".to_owned(),
+        };
+        let told = |partitions: [i32; 2]| Told {
+            stuck: partitions.map(stuck).into(),
+            ..Told::default()
+        };
+        let cluster = cluster(vec![Some(told([0, 1])), Some(told([2, 3]))]);
+        let text = "Queue mail cannot write dead letters for at least 8 records: no topic";
+        assert_eq!(texts(&cluster), [(Weight::Warning, text.to_owned())]);
+    }
+
+    #[test]
+    fn a_broker_without_a_report_is_not_taken_for_healthy() {
+        let mut cluster = cluster(vec![Some(Told::default()), None]);
+        cluster.brokers[1].trouble = None;
+        let text = "Broker 2 did not report in time".to_owned();
+        assert_eq!(texts(&cluster), [(Weight::Warning, text)]);
+    }
+
+    #[test]
     fn partitions_that_lack_copies_are_counted_together() {
         let behind = |count, topic: &str| Told {
             behind: (count, vec![(topic, 0).into()]),
             ..Told::default()
         };
         let cluster = cluster(vec![Some(behind(1, "a")), Some(behind(6, "b"))]);
-        let text = "7 partitions with fewer copies than there should be: a-0, b-0, …".to_owned();
+        let text = "7 under-replicated partitions: a-0, b-0, …".to_owned();
         assert_eq!(texts(&cluster), [(Weight::Warning, text)]);
     }
 }

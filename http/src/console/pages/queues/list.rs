@@ -1,25 +1,30 @@
 //! All queues, a page of them at a time.
 
-use crate::console::amounts::{count, counted};
-use crate::console::pages::groups::since;
+use super::counts::Counts;
+use super::letters::pending;
+use crate::console::amounts::counted;
 use crate::console::{Console, Frame, Result, Section, Visit, encoded, render};
 use askama::Template;
 use axum::Router;
 use axum::extract::Query;
 use axum::response::Response;
 use axum::routing::get;
+use futures_util::{StreamExt as _, stream};
 use serde::Deserialize;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tidelog_client::{GroupListing, QueueStatus};
+use tidelog_client::GroupListing;
 use tidelog_groups::SHARE;
+use tidelog_groups::listing::{self, Gap};
 use tidelog_groups::queue::{Known, known};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 
 const ROWS: usize = 50;
 /// The page does not wait longer for figures.
-const FIGURES_LIMIT: Duration = Duration::from_secs(1);
+const FIGURES_LIMIT: Duration = Duration::from_secs(2);
+/// Queues whose dead letters are counted at the same time.
+const COUNTS_AT_ONCE: usize = 8;
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new().route("/ui/queues", get(list))
@@ -44,47 +49,12 @@ impl Which {
 
 struct Row {
     name: String,
-    /// None when nobody could tell in time.
+    /// None when the brokers did not respond in time.
     known: Option<Known>,
+    dead_letters: String,
 }
 
 impl Row {
-    fn number(&self, of: impl Fn(&Known) -> Option<i64>) -> String {
-        self.known
-            .as_ref()
-            .and_then(of)
-            .map_or_else(String::new, count)
-    }
-
-    fn sum(&self, of: impl Fn(&QueueStatus) -> u64) -> String {
-        self.number(|known| Some(known.sum(&of)? as i64))
-    }
-
-    fn members(&self) -> String {
-        self.number(|known| Some(known.description.members.len() as i64))
-    }
-
-    fn depth(&self) -> String {
-        self.number(Known::depth)
-    }
-
-    fn in_flight(&self) -> String {
-        self.sum(|queue| queue.in_flight.into())
-    }
-
-    fn given_back(&self) -> String {
-        self.sum(|queue| queue.tried.into())
-    }
-
-    fn dead_letters(&self) -> String {
-        self.sum(|queue| queue.dead_letters)
-    }
-
-    fn oldest(&self) -> String {
-        let oldest = self.known.as_ref().and_then(Known::oldest_ms);
-        oldest.map_or_else(String::new, since)
-    }
-
     /// Dead letters that cannot be written stand in the way of all behind them.
     fn has_trouble(&self) -> bool {
         let mut queues = self.known.iter().flat_map(Known::queues);
@@ -100,6 +70,7 @@ struct Page {
     /// Address of the list's other pages, up to their number.
     base: String,
     rows: Vec<Row>,
+    gap: Option<Gap>,
     found: usize,
     page: usize,
     pages: usize,
@@ -113,7 +84,8 @@ impl Page {
 
 async fn list(visit: Visit, Query(which): Query<Which>) -> Result<Response> {
     let admin = visit.admin().await?;
-    let names = which.choose(admin.list_groups().await?);
+    let (groups, gap) = listing::groups(&admin).await?;
+    let names = which.choose(groups);
     let found = names.len();
     let pages = found.div_ceil(ROWS).max(1);
     let page = which.page.unwrap_or(1).clamp(1, pages);
@@ -122,19 +94,30 @@ async fn list(visit: Visit, Query(which): Query<Which>) -> Result<Response> {
         .skip((page - 1) * ROWS)
         .take(ROWS)
         .collect();
-    let known = timeout(FIGURES_LIMIT, known(&admin, &names)).await;
+    let deadline = Instant::now() + FIGURES_LIMIT;
+    let counts = names.iter().map(|name| pending(&visit, name, deadline));
+    let counts = stream::iter(counts.collect::<Vec<_>>()).buffered(COUNTS_AT_ONCE);
+    let (known, counts) = tokio::join!(
+        timeout_at(deadline, known(&admin, &names)),
+        counts.collect::<Vec<String>>()
+    );
     let known = known.unwrap_or_default().into_iter();
     let known = known.filter_map(|(name, known)| Some((name, known.ok()?)));
     let mut known: HashMap<String, Known> = known.collect();
-    let rows = names.into_iter().map(|name| Row {
-        known: known.remove(&name),
-        name,
-    });
+    let rows = names
+        .into_iter()
+        .zip(counts)
+        .map(|(name, dead_letters)| Row {
+            known: known.remove(&name),
+            dead_letters,
+            name,
+        });
     let page = Page {
         frame: visit.frame(Section::Queues, "Queues"),
         base: format!("/ui/queues?find={}&", encoded(&which.find)),
         find: which.find,
         rows: rows.collect(),
+        gap,
         found,
         page,
         pages,

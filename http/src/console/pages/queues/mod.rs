@@ -2,6 +2,7 @@
 //! it is like ([`one`]), what it hands out next ([`next`]), what it has given up ([`letters`]) and
 //! its [`settings`]; their templates extend `queue.html`.
 
+pub mod counts;
 mod letters;
 mod list;
 mod next;
@@ -88,6 +89,11 @@ impl About {
         format!("/ui/groups/{}", encoded(self.name()))
     }
 
+    /// The command that shows the next records without taking them.
+    pub fn peek_command(&self) -> String {
+        peek_command(self.name())
+    }
+
     pub fn workers(&self) -> String {
         counted(self.description.members.len(), "worker")
     }
@@ -98,6 +104,15 @@ impl About {
         let member = members.find(|member| member.member_id == id);
         member.map_or_else(|| id.to_owned(), name_of)
     }
+}
+
+/// Any client can choose a group's name, so the name is quoted for the shell.
+fn peek_command(name: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+    if name.chars().all(is_plain) && !name.starts_with('-') {
+        return format!("tidelog queue peek {name}");
+    }
+    format!("tidelog queue peek -- '{}'", name.replace('\'', r"'\''"))
 }
 
 /// How pages read and write records of queues.
@@ -113,5 +128,16 @@ fn reach(visit: &Visit) -> Reach {
         client: visit.client(),
         reading,
         writing,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_suggested_command_runs_nothing_but_a_peek() {
+        assert_eq!(peek_command("mail-1"), "tidelog queue peek mail-1");
+        assert_eq!(peek_command("a'; b"), r"tidelog queue peek -- 'a'\''; b'");
     }
 }

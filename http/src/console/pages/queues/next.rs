@@ -1,6 +1,7 @@
 //! The records that a queue hands out next. Looking at them takes nothing out.
 
 use super::{About, Tab, reach};
+use crate::console::amounts::counted;
 use crate::console::records::shown::{Form, Part, Shown, short};
 use crate::console::time::Moment;
 use crate::console::{Console, Frame, Result, Section, Visit, render};
@@ -49,6 +50,8 @@ struct Page {
     rows: Vec<Row>,
     /// Whether the brokers tell which records are with workers.
     is_exact: bool,
+    /// Partitions whose leaders did not respond.
+    unreachable: usize,
 }
 
 async fn show(visit: Visit, Path(name): Path<String>) -> Result<Response> {
@@ -62,10 +65,12 @@ async fn show(visit: Visit, Path(name): Path<String>) -> Result<Response> {
         Ok::<(), Error>(())
     };
     next_records::each(&admin, &mut reader, &known, ROWS, keep).await?;
+    let mut started = known.partitions.values().filter(|one| one.start.is_some());
     let page = Page {
         frame: visit.frame(Section::Queues, &name),
         queue,
-        is_exact: known.partitions.values().all(|one| one.queue.is_some()),
+        is_exact: started.all(|one| one.queue.is_some()),
+        unreachable: known.silent.len(),
         rows,
     };
     render(&visit, &page)

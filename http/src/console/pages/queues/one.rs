@@ -1,7 +1,10 @@
 //! What a queue is like: how much waits, with whom, and what stands in the way.
 
+use super::counts::{self, Counts};
+use super::letters::pending;
 use super::{About, Tab};
 use crate::console::amounts::{count, duration};
+use crate::console::chart::{Chart, Unit};
 use crate::console::pages::groups::{by_topic, host_of, since};
 use crate::console::time::Moment;
 use crate::console::{Console, Frame, Result, Section, Visit, encoded, render};
@@ -13,10 +16,14 @@ use axum::routing::get;
 use serde::Deserialize;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 use tidelog_client::{QueueRecords, QueueStatus, ShareGroupProgress, TopicPartition};
-use tidelog_groups::queue::Known;
+use tidelog_groups::queue::{Known, waiting};
+use tokio::time::Instant;
 
 const ROWS: usize = 50;
+/// The page does not count dead letters for longer.
+const COUNT_LIMIT: Duration = Duration::from_secs(2);
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new().route("/ui/queues/{queue}", get(show))
@@ -45,8 +52,8 @@ impl Row {
         self.progress.start.filter(|_| self.progress.lag != Some(0))
     }
 
-    fn depth(&self) -> String {
-        self.progress.lag.map_or_else(String::new, count)
+    fn waiting(&self) -> String {
+        waiting(&self.progress).map_or_else(String::new, count)
     }
 
     fn in_flight(&self) -> String {
@@ -54,7 +61,7 @@ impl Row {
         queue.map_or_else(String::new, |queue| count(queue.in_flight))
     }
 
-    fn given_back(&self) -> String {
+    fn retries(&self) -> String {
         let queue = self.progress.queue.as_ref();
         queue.map_or_else(String::new, |queue| count(queue.tried))
     }
@@ -74,7 +81,11 @@ type Figure = (&'static str, String);
 struct Page {
     frame: Frame,
     queue: About,
-    figures: Vec<Figure>,
+    counts: Counts,
+    /// Those that were not redriven.
+    dead_letters: String,
+    /// The depth in the last hour, if the queue is among the deepest.
+    chart: Option<Chart>,
     /// What became of records that are no longer in it.
     done: Vec<Figure>,
     /// What stands in the way.
@@ -92,8 +103,13 @@ async fn show(
 ) -> Result<Response> {
     let queue = About::of(&visit, &name, Tab::Overview).await?;
     let admin = visit.admin().await?;
-    let known = Known::of(&admin, queue.description.clone()).await?;
-    let (figures, done) = (figures(&known), done(&known));
+    let (known, dead_letters, depth) = tokio::join!(
+        Known::of(&admin, queue.description.clone()),
+        pending(&visit, &name, Instant::now() + COUNT_LIMIT),
+        visit.console.house.group_lag(&visit.person, &name),
+    );
+    let known = known?;
+    let (counts, done) = (Counts::of(&known), done(&known));
     let troubles = troubles(&known);
     let pages = known.partitions.len().div_ceil(ROWS).max(1);
     let page = which.page.unwrap_or(1).clamp(1, pages);
@@ -102,7 +118,9 @@ async fn show(
     let page = Page {
         frame: visit.frame(Section::Queues, &name),
         queue,
-        figures,
+        counts,
+        dead_letters,
+        chart: depth.map(|depth| Chart::new("Depth", Unit::Count, &depth)),
         done,
         troubles,
         rows: shown
@@ -115,32 +133,18 @@ async fn show(
     render(&visit, &page)
 }
 
-fn figures(known: &Known) -> Vec<Figure> {
-    let told = |number: Option<i64>| number.map_or("not told".to_owned(), count);
-    let mut figures = vec![("Waiting", told(known.depth()))];
-    if let Some(in_flight) = known.sum(|queue| queue.in_flight.into()) {
-        let tried = known.sum(|queue| queue.tried.into()).unwrap_or(0);
-        figures.push(("With workers", count(in_flight)));
-        figures.push(("To be tried again", count(tried)));
-    }
-    let oldest = known.oldest_ms().map_or("nothing waits".to_owned(), since);
-    figures.push(("Oldest", oldest));
-    figures
-}
-
 fn done(known: &Known) -> Vec<Figure> {
     type Count = fn(&QueueStatus) -> u64;
     let done: [(_, Count); 5] = [
-        ("Done", |queue| queue.acknowledged),
+        ("Acknowledged", |queue| queue.acknowledged),
         ("Rejected", |queue| queue.rejected),
-        ("Tried in vain", |queue| queue.exhausted),
-        ("Dead letters", |queue| queue.dead_letters),
-        ("Lost with old records", |queue| queue.lost),
+        ("Attempts exhausted", |queue| queue.exhausted),
+        ("Dead letters written", |queue| queue.dead_letters),
+        ("Deleted unprocessed", |queue| queue.lost),
     ];
-    let sums = done
-        .into_iter()
-        .filter_map(|(name, of)| Some((name, known.sum(of)?)));
-    sums.map(|(name, sum)| (name, count(sum))).collect()
+    let reported = done.into_iter().filter(|(_, of)| known.sum(of).is_some());
+    let sums = reported.map(|(name, of)| (name, counts::sum(known, of)));
+    sums.collect()
 }
 
 fn troubles(known: &Known) -> BTreeSet<String> {
@@ -153,14 +157,14 @@ fn troubles(known: &Known) -> BTreeSet<String> {
     let silent = known
         .silent
         .iter()
-        .map(|error| format!("Not all is counted: {error}."));
+        .map(|error| format!("The counts are incomplete: {error}."));
     dead.chain(silent).collect()
 }
 
 fn tries(count: &u32) -> String {
     match count {
-        1 => "1 try".to_owned(),
-        _ => format!("{count} tries"),
+        1 => "1 attempt".to_owned(),
+        _ => format!("{count} attempts"),
     }
 }
 
@@ -206,29 +210,18 @@ mod tests {
     }
 
     #[test]
-    fn figures_are_those_of_all_partitions() {
-        let mut known = known(|queue| queue.in_flight = 4);
-        let expected = [
-            ("Waiting", "2,000"),
-            ("With workers", "8"),
-            ("To be tried again", "0"),
-            ("Oldest", "nothing waits"),
-        ];
-        let told = |known: &Known| {
-            let figures = figures(known).into_iter();
-            figures
-                .map(|(name, figure)| format!("{name}: {figure}"))
-                .collect::<Vec<_>>()
-        };
-        assert_eq!(
-            told(&known),
-            expected.map(|(name, figure)| format!("{name}: {figure}"))
-        );
-        // As brokers tell that are not Tidelog's.
-        known
-            .partitions
-            .values_mut()
-            .for_each(|progress| progress.queue = None);
-        assert_eq!(told(&known).len(), 2);
+    fn waiting_records_exclude_those_in_flight() {
+        let counts = Counts::of(&known(|queue| (queue.in_flight, queue.dead) = (4, 1)));
+        let counts = [counts.depth, counts.waiting, counts.in_flight];
+        assert_eq!(counts, ["2,000", "1,990", "8"]);
+    }
+
+    #[test]
+    fn counts_without_some_partitions_are_lower_bounds() {
+        let mut known = known(|_| ());
+        known.silent.push(tidelog_client::Error::Closed);
+        assert_eq!(Counts::of(&known).waiting, "at least 2,000");
+        known.partitions.clear();
+        assert_eq!(Counts::of(&known).waiting, "unknown");
     }
 }

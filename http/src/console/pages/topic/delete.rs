@@ -11,6 +11,7 @@ use axum::routing::get;
 use serde::Deserialize;
 use std::sync::Arc;
 use tidelog_client::TopicReader;
+use tidelog_groups::listing;
 
 /// More groups are only counted.
 const GROUPS_SHOWN: usize = 20;
@@ -30,7 +31,9 @@ struct Page {
 
 async fn ask(visit: Visit, Path(name): Path<String>) -> Result<Response> {
     let topic = About::in_danger(&visit, &name, Tab::Settings).await?;
-    let readers = visit.admin().await?.readers(&topic.info).await.ok();
+    let admin = visit.admin().await?;
+    let (readers, gap) = listing::checked(&admin, admin.readers(&topic.info)).await;
+    let readers = readers.ok().filter(|_| gap.is_none());
     let frame = visit.frame(Section::Topics, format!("Delete {name}"));
     let page = Page {
         frame,

@@ -10,9 +10,11 @@ use axum::response::Response;
 use axum::routing::get;
 use serde::Deserialize;
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
-use tidelog_client::{PartitionContents, TopicReader};
+use tidelog_client::{Admin, PartitionContents, TopicReader};
+use tidelog_groups::listing::{self, Gap};
+use tidelog_groups::progress;
 
 const ROWS: usize = 50;
 
@@ -40,6 +42,7 @@ struct Page {
     rows: Vec<Row>,
     found: usize,
     refusal: Option<String>,
+    gap: Option<Gap>,
     /// Address of the list's other pages, up to their number.
     base: String,
     page: usize,
@@ -52,14 +55,19 @@ async fn show(
     Query(which): Query<Which>,
 ) -> Result<Response> {
     let topic = About::of(&visit, &name, Tab::Groups).await?;
-    let (readers, refusal) = match visit.admin().await?.readers(&topic.info).await {
+    let admin = visit.admin().await?;
+    let (readers, gap) = listing::checked(&admin, admin.readers(&topic.info)).await;
+    let (readers, refusal) = match readers {
         Ok(readers) => (readers, None),
         Err(error) => (Vec::new(), Some(error.to_string())),
     };
+    let assigned = assignments(&admin, &readers, &name).await;
     let rows = readers.into_iter().map(|reader| Row {
         lag: match reader.group.kind == SHARE {
-            true => reader.waiting,
-            false => lag(&reader.next, |partition| topic.contents_of(partition)),
+            true => reader.waiting.filter(|_| topic.held.leaderless == 0),
+            false => assigned
+                .get(&reader.group.group_id)
+                .and_then(|assigned| lag(&reader.next, assigned, |index| topic.contents_of(index))),
         },
         reader,
     });
@@ -80,6 +88,7 @@ async fn show(
         topic,
         found,
         refusal,
+        gap,
         page,
         pages,
     };
@@ -100,14 +109,36 @@ impl Row {
     }
 }
 
-/// Records behind those that a group has read; where its next one is gone, what is kept.
+/// The partitions of `topic` that each consumer group has assigned to its members.
+async fn assignments(
+    admin: &Admin,
+    readers: &[TopicReader],
+    topic: &str,
+) -> HashMap<String, BTreeSet<i32>> {
+    let groups = readers.iter().map(|reader| reader.group.clone());
+    let groups: Vec<_> = groups.filter(|group| group.kind != SHARE).collect();
+    let glances = admin.glance(&groups).await.into_iter();
+    let each = glances.map(|glance| {
+        let group = glance.description;
+        let places = group.members.iter().flat_map(|member| &member.partitions);
+        let places = places.filter(|place| *place.topic == *topic);
+        let partitions = places.map(|place| place.partition).collect();
+        (group.group_id, partitions)
+    });
+    each.collect()
+}
+
+/// The lag as the group's own page counts it; none if a partition's offsets are unknown.
 fn lag<'a>(
-    next: &BTreeMap<i32, i64>,
+    committed: &BTreeMap<i32, i64>,
+    assigned: &BTreeSet<i32>,
     held: impl Fn(i32) -> Option<&'a PartitionContents>,
 ) -> Option<i64> {
-    let of_each = next.iter().map(|(&partition, &next)| {
-        let held = held(partition)?;
-        Some((held.end_offset - next.max(held.start_offset)).max(0))
+    let partitions: BTreeSet<&i32> = committed.keys().chain(assigned).collect();
+    let of_each = partitions.into_iter().map(|partition| {
+        let held = held(*partition)?;
+        let committed = committed.get(partition).copied();
+        progress::lag(committed, Some(held.start_offset), Some(held.end_offset))
     });
     of_each.sum()
 }
@@ -117,20 +148,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lag_is_what_is_still_there_to_be_read() {
+    fn lag_covers_committed_and_assigned_partitions() {
         let held = PartitionContents {
             start_offset: 10,
             end_offset: 30,
             bytes: None,
         };
-        let lag = |next: &[(i32, i64)]| {
-            let next = next.iter().copied().collect();
-            lag(&next, |partition| (partition < 2).then_some(&held))
+        let lag = |committed: &[(i32, i64)], assigned: &[i32]| {
+            let committed = committed.iter().copied().collect();
+            let assigned = assigned.iter().copied().collect();
+            lag(&committed, &assigned, |index| (index < 2).then_some(&held))
         };
-        assert_eq!(lag(&[(0, 25), (1, 30)]), Some(5));
-        assert_eq!(lag(&[(0, 3)]), Some(20));
-        assert_eq!(lag(&[(0, 40)]), Some(0));
-        // Nobody has told how long that partition is.
-        assert_eq!(lag(&[(0, 25), (2, 0)]), None);
+        assert_eq!(lag(&[(0, 25), (1, 30)], &[]), Some(5));
+        assert_eq!(lag(&[(0, 25)], &[0, 1]), Some(25));
+        assert_eq!(lag(&[(0, 3)], &[]), Some(27));
+        assert_eq!(lag(&[(0, 40)], &[]), Some(0));
+        assert_eq!(lag(&[(0, 25), (2, 0)], &[]), None);
     }
 }

@@ -2,6 +2,7 @@
 
 use super::{About, Tab};
 use crate::console::records::cursor::Way;
+use crate::console::records::filter::Kind;
 use crate::console::records::row::{Forms, Row};
 use crate::console::records::shown::Form;
 use crate::console::records::spans::{self, Spans};
@@ -84,6 +85,10 @@ impl Which {
             keys: self.keys,
             values: self.values,
         }
+    }
+
+    fn is_customized(&self) -> bool {
+        !self.partition.is_empty() || !self.from.is_empty() || self.forms() != Forms::default()
     }
 
     /// Whether the oldest message stands first.

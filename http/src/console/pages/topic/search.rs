@@ -77,6 +77,13 @@ impl Asked {
         !tick.is_empty() || none.iter().all(|tick| tick.is_empty())
     }
 
+    /// Whether the options leave out part of the topic.
+    fn is_narrowed(&self) -> bool {
+        let bounds = [&self.partition, &self.from, &self.until];
+        let parts = [&self.keys, &self.values, &self.headers];
+        bounds.iter().any(|bound| !bound.is_empty()) || !parts.iter().all(|t| self.is_ticked(t))
+    }
+
     fn filter(&self) -> Result<Filter, String> {
         let mut filter = Filter::new(self.kind, &self.find)?;
         filter.in_keys = self.is_ticked(&self.keys);
@@ -300,16 +307,16 @@ impl Running {
         let text = match end {
             None => format!("Searching: {read}, {percent} %{until}"),
             Some(Ok(End::All)) if self.silent.is_none() && self.search.failed.is_empty() => {
-                format!("Done: {read}. Everything was looked at.")
+                format!("Done: {read}. All committed messages in the range were searched.")
             }
-            Some(Ok(End::All)) => format!("Done: {read}."),
+            Some(Ok(End::All)) => format!("Incomplete: {read}."),
             Some(Ok(End::Hits)) => format!("{read}, {percent} %{until}. There may be more."),
             Some(Ok(End::Time | End::Bytes)) => {
                 format!(
-                    "{read}, {percent} %{until}. A search stops here, so that others have a turn."
+                    "{read}, {percent} %{until}. The search reached its limit; more messages remain."
                 )
             }
-            Some(Err(error)) => format!("{read}. The search has ended early: {error}"),
+            Some(Err(error)) => format!("{read}. The search failed: {error}"),
         };
         let silent = self.silent.clone().into_iter();
         let state = State {

@@ -137,7 +137,7 @@ impl Line {
         Line {
             partition: row.partition,
             offset: row.offset.to_string(),
-            time: row.time.map(|time| [time.iso(), time.text()]),
+            time: row.time.map(|time| [time.exact_iso(), time.exact_text()]),
             kind: row.kind(),
             key: row.key.map(text),
             value: row.value.map(text),

@@ -1,6 +1,6 @@
 //! Bringing letters back: how many that are and what becomes of them, and then the deed.
 
-use super::choice::Chosen;
+use super::choice::{AT_ONCE, Chosen};
 use super::{Source, told};
 use crate::console::amounts::{count, counted};
 use crate::console::pages::queues::{About, Tab, reach};
@@ -150,6 +150,12 @@ async fn find(
     Ok(letters)
 }
 
+/// Whether the redrive stops at its limit.
+fn is_capped(report: &Report) -> bool {
+    let left: u64 = report.skipped.values().chain(report.stay.values()).sum();
+    report.total() + left >= AT_ONCE
+}
+
 fn summary(report: &Report) -> String {
     let back = report.back();
     let gone = report.total() - back;
@@ -158,6 +164,9 @@ fn summary(report: &Report) -> String {
         text += &format!(" {} had no copy left.", count(gone));
     }
     let left: u64 = report.skipped.values().chain(report.stay.values()).sum();
+    if is_capped(report) {
+        text += " More may be left.";
+    }
     if left > 0 {
         text += &format!(" Skipped {}.", counted(left, "dead letter"));
     }

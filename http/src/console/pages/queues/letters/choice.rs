@@ -5,7 +5,7 @@ use tidelog_client::{TopicInfo, TopicPartition};
 use tidelog_groups::letters::{Choice, Letter, Stretch};
 
 /// In one go; what is left waits for the next.
-const AT_ONCE: u64 = 10_000;
+pub const AT_ONCE: u64 = 10_000;
 
 /// A letter's own partition and offset.
 pub type Own = (i32, i64);

@@ -4,8 +4,11 @@
 
 mod back;
 mod choice;
+mod count;
 mod list;
 mod of_topic;
+
+pub use count::pending;
 
 use super::About;
 use crate::console::{Console, Result, Section, Visit, encoded};
