@@ -45,6 +45,7 @@ pub mod partitions;
 pub mod peer_calls;
 pub mod protocols;
 pub mod quotas;
+mod re2;
 pub mod security;
 pub mod shares;
 pub mod sorted;

@@ -7,12 +7,10 @@ use crate::coordinator::Turn;
 use crate::coordinator::topic::is_internal;
 use crate::metadata::MetadataImage;
 use crate::metadata::changes::Refused;
+use crate::re2::{self, Names};
 use kafka_protocol::error::ResponseError;
-use regex::{Regex, RegexBuilder};
+use regex::Regex;
 use std::collections::BTreeSet;
-
-/// Bound of a compiled pattern.
-const REGEX_BYTES_MAX: usize = 1 << 20;
 
 /// Compiles a pattern of RE2's syntax (RE2/J in Kafka). Matching takes time linear in the name.
 ///
@@ -31,43 +29,7 @@ pub fn compile(pattern: &str) -> Result<Regex, Refused> {
             ),
         )
     };
-    let pattern = unquote(pattern);
-    // By itself first, so that it cannot reach out of the group it is put into.
-    regex_syntax_check(&pattern).map_err(|e| invalid(&e))?;
-    // As in Kafka the whole name has to match.
-    RegexBuilder::new(&format!("^(?:{pattern})$"))
-        .size_limit(REGEX_BYTES_MAX)
-        .build()
-        .map_err(|e| invalid(&e))
-}
-
-fn regex_syntax_check(pattern: &str) -> Result<(), regex::Error> {
-    RegexBuilder::new(pattern)
-        .size_limit(REGEX_BYTES_MAX)
-        .build()
-        .map(drop)
-}
-
-/// RE2's `\Q...\E`, which our engine does not know.
-fn unquote(pattern: &str) -> String {
-    let mut out = String::with_capacity(pattern.len());
-    let mut chars = pattern.chars();
-    while let Some(c) = chars.next() {
-        if c != '\\' {
-            out.push(c);
-            continue;
-        }
-        let rest = chars.as_str();
-        let Some(quoted) = rest.strip_prefix('Q') else {
-            out.push(c);
-            out.extend(chars.next());
-            continue;
-        };
-        let (literal, after) = quoted.split_once("\\E").unwrap_or((quoted, ""));
-        out.push_str(&regex::escape(literal));
-        chars = after.chars();
-    }
-    out
+    re2::compile(pattern, Names::Ascii).map_err(|e| invalid(&e))
 }
 
 /// The topics whose names match and that all of these members may know of. Internal topics never
@@ -202,6 +164,11 @@ mod tests {
         assert!(!compile("a|b").unwrap().is_match("bc"));
         assert!(compile(r"\Qa.b\E\d+").unwrap().is_match("a.b12"));
         assert!(!compile(r"\Qa.b\E\d+").unwrap().is_match("axb12"));
+    }
+
+    #[test]
+    fn word_characters_are_ascii_as_in_re2() {
+        assert!(compile(r"app-\w{1,30}").unwrap().is_match("app-orders"));
     }
 
     #[test]

@@ -5,12 +5,14 @@ use crate::coordinator::transaction::{Answer, Filters, Request};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{INT64, INT64S, Layout, STRING, STRINGS, Shape, shape};
 use crate::protocols::kafka::wire::text::text;
+use crate::re2::{self, Names};
 use crate::security::{Operation, Resource};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::list_transactions_response::TransactionState;
 use kafka_protocol::messages::{
     ListTransactionsRequest, ListTransactionsResponse, ProducerId, TransactionalId,
 };
+use std::collections::{BTreeSet, HashSet};
 
 /// States tools may ask for; the last two are never seen.
 const STATES: [&str; 8] = [
@@ -41,9 +43,12 @@ pub async fn handle(
     if known.is_empty() && !unknown.is_empty() {
         return response.with_unknown_state_filters(unknown);
     }
+    // Shards copy their filters and search them linearly, so they get only short ones.
+    let states: BTreeSet<&str> = known.iter().map(|state| state.as_str()).collect();
+    let producer_ids: HashSet<ProducerId> = request.producer_id_filters.into_iter().collect();
     let filters = Filters {
-        states: known.iter().map(ToString::to_string).collect(),
-        producer_ids: request.producer_id_filters.iter().map(|p| p.0).collect(),
+        states: states.into_iter().map(str::to_owned).collect(),
+        producer_ids: Vec::new(),
         duration_ms: Some(request.duration_filter).filter(|ms| *ms >= 0),
     };
     let response = response.with_unknown_state_filters(unknown);
@@ -55,6 +60,7 @@ pub async fn handle(
         Ok(mut states) => {
             let is_seen =
                 |id: &str| context.sees(Operation::Describe, Resource::TransactionalId, id);
+            states.retain(|s| producer_ids.is_empty() || producer_ids.contains(&s.producer_id));
             states.retain(|s| is_seen(&s.transactional_id));
             if let Some(pattern) = pattern {
                 states.retain(|s| pattern.is_match(&s.transactional_id));
@@ -70,7 +76,7 @@ fn pattern(asked: Option<&str>) -> Result<Option<regex::Regex>, ResponseError> {
     let Some(asked) = asked.filter(|p| !p.is_empty()) else {
         return Ok(None);
     };
-    regex::Regex::new(&format!("^(?:{asked})$"))
+    re2::compile(asked, Names::Unicode)
         .map(Some)
         .map_err(|_| ResponseError::InvalidRegularExpression)
 }
