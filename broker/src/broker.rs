@@ -12,6 +12,8 @@ use crate::listeners::tls::Tls;
 use crate::metadata::changes::ProducerIds;
 use crate::metrics::Metrics;
 use crate::protocols::kafka::in_name::Unfetched;
+use crate::protocols::kafka::memory::RequestMemory;
+use crate::protocols::kafka::open_connections::OpenConnections;
 use crate::quotas::Ledger;
 use crate::security::sasl::Passwords;
 use crate::security::{AccessControl, Audit, Principal};
@@ -27,6 +29,8 @@ pub struct Broker {
     pub metrics: Arc<Metrics>,
     pub cleaner: Arc<CleanerStatus>,
     pub limits: Arc<Limits>,
+    pub request_memory: Arc<RequestMemory>,
+    pub connections: Arc<OpenConnections>,
     pub producer_ids: ProducerIds,
     /// Consumer groups and committed offsets.
     pub groups: Arc<Coordinator<GroupShard>>,
@@ -59,8 +63,12 @@ impl Broker {
     /// Whether it can tell what somebody may do. After its start it only knows the rules of before,
     /// until a majority has told it what has changed.
     pub fn can_judge(&self, principal: &Principal) -> bool {
-        !self.access.is_on()
-            || *self.cluster.registered.borrow()
-            || self.access.is_super_user(principal)
+        !self.access.is_on() || self.has_caught_up() || self.access.is_super_user(principal)
+    }
+
+    /// Whether the broker has caught up with the metadata since it started. Until then it may
+    /// still know removed users and old passwords, and lack new ones.
+    pub fn has_caught_up(&self) -> bool {
+        *self.cluster.registered.borrow()
     }
 }

@@ -4,6 +4,8 @@
 
 mod figures;
 mod inside;
+#[cfg(test)]
+mod tests;
 mod turns;
 
 pub use crate::coordinator::topic::is_internal;
@@ -48,10 +50,14 @@ pub struct User {
     pub peer: SocketAddr,
 }
 
-/// Nobody has logged in.
+/// Why a user was not authenticated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("no user has this name and password")]
-pub struct WrongLogin;
+pub enum LoginError {
+    #[error("no user has this name and password")]
+    WrongCredentials,
+    #[error("the broker has not caught up with the cluster's metadata yet; try again later")]
+    NotCaughtUp,
+}
 
 impl FrontEnd {
     pub fn new(clients: Clients, stop: watch::Receiver<bool>) -> FrontEnd {
@@ -100,8 +106,12 @@ impl FrontEnd {
     /// refused waits for a while, as at a listener, and others at the same address with them.
     ///
     /// # Errors
-    /// When it is another one, or there is no such user: which of the two nobody is told.
-    pub async fn log_in(&self, user: &User, password: &str) -> Result<(), WrongLogin> {
+    /// When it is another one, or there is no such user: which of the two nobody is told. A broker
+    /// that has not caught up with the metadata checks no password.
+    pub async fn log_in(&self, user: &User, password: &str) -> Result<(), LoginError> {
+        if !self.broker().has_caught_up() {
+            return Err(LoginError::NotCaughtUp);
+        }
         let _turn = self.logins.take(user.peer.ip()).await;
         let outcome = self.check(user, password).await;
         if outcome.is_err() {
@@ -114,7 +124,7 @@ impl FrontEnd {
         outcome
     }
 
-    async fn check(&self, user: &User, password: &str) -> Result<(), WrongLogin> {
+    async fn check(&self, user: &User, password: &str) -> Result<(), LoginError> {
         const BY: &str = "PASSWORD";
         let broker = self.broker();
         let knowledge = Knowledge {
@@ -134,7 +144,7 @@ impl FrontEnd {
         let who = Principal::named(&user.name);
         let told = outcome.as_ref().copied().map_err(|reason| &**reason);
         broker.audit.login(&who, (user.peer, &listener), BY, told);
-        outcome.map_err(|_| WrongLogin)
+        outcome.map_err(|_| LoginError::WrongCredentials)
     }
 
     /// By whose addresses front ends reach brokers.
@@ -185,7 +195,11 @@ impl FrontEnd {
             let session = Session::new(principal, user.peer, Arc::new(listener));
             let halves = inside::stream(ours).into_split();
             let (clients, stop) = (self.clients.clone(), self.stop.clone());
-            tokio::spawn(connection::converse(halves, session, clients, stop));
+            // The front end checks its own logins, so the connection has no credentials.
+            let connection = Arc::default();
+            tokio::spawn(connection::converse(
+                halves, session, connection, clients, stop,
+            ));
         } else {
             let client = Client {
                 principal: Principal::named(&user.name),

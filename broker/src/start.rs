@@ -27,6 +27,8 @@ use crate::peer_calls::answers::Answers;
 use crate::protocols::kafka::api::records::fetch_session::FetchSessions;
 use crate::protocols::kafka::connection::{self, Clients};
 use crate::protocols::kafka::in_name::Unfetched;
+use crate::protocols::kafka::memory::RequestMemory;
+use crate::protocols::kafka::open_connections::OpenConnections;
 use crate::quotas::Ledger;
 use crate::security::sasl::Passwords;
 use crate::security::{AccessControl, Audit};
@@ -108,6 +110,8 @@ impl RunningBroker {
         let access = Arc::new(AccessControl::of(&config));
         let quotas = Ledger::of(&config);
         let following = (settings.clone(), access.clone(), quotas.clone());
+        let connections = Arc::new(OpenConnections::default());
+        let revoked = connections.clone();
         let hooks = Hooks {
             note_version: Box::new(move |version| {
                 folder.raise_format(version).map_err(|e| e.to_string())
@@ -116,6 +120,7 @@ impl RunningBroker {
                 following.0.follow(image);
                 following.1.follow(image);
                 following.2.follow(image);
+                revoked.follow(image);
             }),
             failed: fail.clone(),
         };
@@ -156,6 +161,8 @@ impl RunningBroker {
             figures: Figures::default(),
             cleaner: Arc::new(CleanerStatus::default()),
             limits: Limits::new(config.fixed.queued_max_request_bytes),
+            request_memory: Arc::new(RequestMemory::new(config.fixed.queued_max_request_bytes)),
+            connections: connections.clone(),
             producer_ids: ProducerIds::default(),
             groups,
             transactions,
@@ -182,6 +189,7 @@ impl RunningBroker {
             changes.clone(),
             stopped.clone(),
         ));
+        tokio::spawn(connections.run(broker.request_memory.clone(), stopped.clone()));
         tokio::spawn(follow_files(tls, stopped.clone()));
         tokio::spawn(broker.telemetry.clone().run(stopped.clone()));
         tokio::spawn(quotas.clone().forget_unused(stopped.clone()));

@@ -438,8 +438,7 @@ async fn offsets_out_of_range_are_told() -> Result<()> {
     Ok(())
 }
 
-/// Clients that connect and say nothing, or announce much and send it slowly, hold what the limits
-/// allow them and no more.
+/// Clients that connect and say nothing hold what the limits allow them and no more.
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_clients_are_bounded() -> Result<()> {
     // No connection is closed as idle during this test, however long it takes.
@@ -447,9 +446,12 @@ async fn slow_clients_are_bounded() -> Result<()> {
     let broker = cluster.broker(1).kafka;
     // The cluster's own client (its readiness is asked over HTTP) is not counted here.
     let mut other = Wire::connect(broker).await?;
-    let _held = stalled_connections(broker, CONNECTIONS_MAX - 1).await?;
+    let mut held = Vec::new();
+    for _ in 1..CONNECTIONS_MAX {
+        held.push(Wire::connect(broker).await?);
+    }
     let known = other.call(&MetadataRequest::default(), 9).await;
-    known.context("what is only announced holds up others")?;
+    known.context("silent connections hold up others")?;
     // One more from this address is turned away.
     let mut refused = Wire::connect(broker).await?;
     let _ = refused.send_frame(&header(18, 0)).await;

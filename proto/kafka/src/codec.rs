@@ -536,3 +536,13 @@ pub(crate) fn encode<S: Struct>(
         flexible: table.is_flexible(version)?,
     })
 }
+
+/// Bytes that `part`, a struct within a message of `table`, takes in that version.
+///
+/// # Errors
+/// When it cannot be written in that version.
+pub fn encoded_size<S: Struct>(table: &Table, part: &S, version: i16) -> Result<usize> {
+    let mut bytes = Vec::new();
+    encode(table, part, &mut bytes, version)?;
+    Ok(bytes.len())
+}

@@ -6,9 +6,12 @@ use super::api::served::find;
 use super::api::table::Api;
 use super::changes;
 use super::connection::Clients;
+use super::limits::{Exceeded, REQUEST_BYTES_MAX};
+use super::open_connections::Connection;
 use super::throttling::billed;
 use super::wire::reply::{Answer, Head};
 use super::wire::shape;
+use crate::blocking::blocking;
 use crate::broker::Broker;
 use crate::listeners::session::Session;
 use crate::quotas::Bill;
@@ -16,8 +19,13 @@ use crate::traces::Request;
 use bytes::Bytes;
 use kafka_protocol::messages::{ApiKey, RequestHeader};
 use kafka_protocol::protocol::{Decodable, StrBytes};
+use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Instant;
+
+/// A request whose estimated memory is larger computes for long enough to delay the other
+/// connections of its thread.
+const HEAVY_BYTES: usize = 8 << 20;
 
 /// A request under way.
 pub struct Started {
@@ -32,8 +40,12 @@ pub struct Started {
     pub trace: Option<Arc<Request>>,
 }
 
-/// A frame whose header has been read.
-struct Parsed {
+/// A frame whose header has been read, and whose body is within the limits.
+pub struct Parsed {
+    /// With the length prefix.
+    bytes: usize,
+    /// An estimate of the memory that handling it takes, in addition to the frame.
+    pub memory_bytes: usize,
     api: &'static Api,
     head: Head,
     client_id: Option<StrBytes>,
@@ -42,7 +54,12 @@ struct Parsed {
     downgrade: bool,
 }
 
-fn parse(mut frame: Bytes) -> Result<Parsed, String> {
+/// Checks a frame without decoding its body.
+///
+/// # Errors
+/// Why the connection has to be closed.
+pub fn parse(mut frame: Bytes) -> Result<Parsed, String> {
+    let bytes = frame.len() + 4;
     let (Some(key), Some(version), Some(correlation_id)) = (
         frame.get(..2).and_then(|b| b.try_into().ok()),
         frame.get(2..4).and_then(|b| b.try_into().ok()),
@@ -66,6 +83,8 @@ fn parse(mut frame: Bytes) -> Result<Parsed, String> {
         // KIP-511: a version 0 answer that tells what is served.
         head.version = 0;
         return Ok(Parsed {
+            bytes,
+            memory_bytes: 0,
             api,
             head,
             client_id: None,
@@ -78,7 +97,16 @@ fn parse(mut frame: Bytes) -> Result<Parsed, String> {
     shape::check_header(header_version, &frame).map_err(|e| malformed(e.to_string()))?;
     let header = RequestHeader::decode(&mut frame, header_version);
     let header = header.map_err(|e| malformed(e.to_string()))?;
+    if api.key != ApiKey::Produce as i16 && frame.len() > REQUEST_BYTES_MAX {
+        return Err(of_request(api, head)(Exceeded::Request.to_string()));
+    }
+    let extent = shape::measure(api.layout, version, &frame).map_err(|error| match error {
+        shape::Malformed::TooCostly(limit) => limit.to_string(),
+        error => format!("malformed: {error}"),
+    });
     Ok(Parsed {
+        bytes,
+        memory_bytes: extent.map_err(of_request(api, head))?.memory_bytes(),
         api,
         head,
         client_id: header.client_id,
@@ -93,20 +121,44 @@ fn of_request(api: &Api, head: Head) -> impl Fn(String) -> String {
 }
 
 /// Starts a request. An error closes the connection, with its text in the log.
-pub fn start(clients: &Clients, session: &Arc<Session>, frame: Bytes) -> Result<Started, String> {
+pub fn start(
+    clients: &Clients,
+    session: &Arc<Session>,
+    connection: &Arc<Connection>,
+    request: Parsed,
+) -> Result<Started, String> {
+    if request.memory_bytes <= HEAVY_BYTES {
+        return start_here(clients, session, connection, request);
+    }
+    let started = blocking(|| start_here(clients, session, connection, request))?;
+    let mut answer = started.answer;
+    let answer = poll_fn(move |context| blocking(|| answer.as_mut().poll(context)));
+    Ok(Started {
+        answer: Box::pin(answer),
+        ..started
+    })
+}
+
+fn start_here(
+    clients: &Clients,
+    session: &Arc<Session>,
+    connection: &Arc<Connection>,
+    request: Parsed,
+) -> Result<Started, String> {
     let began = Instant::now();
     // Every client takes a closed connection for an error after which it may try again.
     if let Some(reason) = clients.broker.audit.refusal() {
         return Err(reason.to_owned());
     }
-    let bytes = frame.len() + 4;
     let Parsed {
+        bytes,
         api,
         head,
         client_id,
         body,
         downgrade,
-    } = parse(frame)?;
+        ..
+    } = request;
     if !api.needs.is_empty() && !clients.broker.can_judge(&session.principal) {
         return Err("the broker has not heard yet which rules have changed".to_owned());
     }
@@ -120,6 +172,7 @@ pub fn start(clients: &Clients, session: &Arc<Session>, frame: Bytes) -> Result<
         let context = RequestContext {
             broker: clients.broker.clone(),
             session: session.clone(),
+            connection: connection.clone(),
             client_id,
             fetch_sessions: clients.fetch_sessions.clone(),
             api,
@@ -160,7 +213,7 @@ fn traced(
     Some(traces.begin(&broker.cluster, client_id.unwrap_or_default(), began))
 }
 
-/// Decodes a frame as [`start`] does, and lets the request go: the bytes that come after it. Needs
+/// Decodes a frame as [`parse`] and [`start`] do, and lets the request go: the bytes that come after it. Needs
 /// no broker: this is what fuzzing and property tests drive.
 ///
 /// # Errors

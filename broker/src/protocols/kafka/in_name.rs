@@ -12,6 +12,7 @@ pub use parts::Unfetched;
 use super::api::records::fetch_session::FetchSessions;
 use super::connection::Clients;
 use super::dispatch;
+use super::open_connections::Connection;
 use super::wire::reply::codec_version;
 use crate::broker::Broker;
 use crate::cluster::Cluster;
@@ -303,11 +304,18 @@ async fn served(broker: &Arc<Broker>, asked: AskAsClient) -> Result<Told, Refuse
     };
     let limit = Duration::from_millis(asked.limit_ms.into()).min(WAIT_MAX);
     let answered = async {
-        let budget = broker.limits.take(asked.frame.len()).await;
-        let started = dispatch::start(&clients, &Arc::new(session), asked.frame);
-        let started = started.map_err(|reason| invalid(format!("refuses it: {reason}")))?;
-        let answer = started.answer.await;
-        drop(budget);
+        let refused = |reason| invalid(format!("refuses it: {reason}"));
+        let (memory, connection) = (&broker.request_memory, Arc::<Connection>::default());
+        let frame_bytes = asked.frame.len();
+        let request = dispatch::parse(asked.frame).map_err(refused)?;
+        let _frame = memory
+            .frames
+            .take(frame_bytes, &connection.frame_reserve)
+            .await;
+        let reserve = &connection.processing_reserve;
+        let _processing = memory.processing.take(request.memory_bytes, reserve).await;
+        let started = dispatch::start(&clients, &Arc::new(session), &connection, request);
+        let answer = started.map_err(refused)?.answer.await;
         let failed = |error| Refused::new(ResponseError::UnknownServerError, format!("{error:#}"));
         answer.map_err(failed)
     };

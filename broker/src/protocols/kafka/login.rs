@@ -4,23 +4,25 @@
 //! What a client proves itself with comes in SaslAuthenticate requests or, after a SaslHandshake of
 //! version 0, as it is, behind its length.
 
-use super::connection::{Clients, TLS_HANDSHAKE, fill};
+use super::connection::Clients;
 use super::dispatch;
+use super::frame::{self, FrameError};
+use super::memory::Lease;
+use super::open_connections::{Connection, Credential};
 use super::wire::reply::Reply;
 use crate::broker::Broker;
 use crate::clock::now_ms;
-use crate::listeners::login::{Gate, LONG_BYTES};
+use crate::listeners::login::Gate;
 use crate::listeners::session::Session;
 use crate::security::Principal;
-use crate::security::sasl::{Exchange, Knowledge, Refusal, Step};
-use bytes::{Bytes, BytesMut};
+use crate::security::sasl::{Exchange, Knowledge, Mechanism, Proof, Refusal, Step};
+use bytes::Bytes;
 use kafka_protocol::messages::ApiKey;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tidelog_net::{ReadHalf, WriteHalf};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::sync::SemaphorePermit;
+use tokio::io::AsyncWriteExt;
 use tokio::time::{sleep, timeout};
 
 /// A client that has not logged in by then is slow on purpose, or gone.
@@ -43,13 +45,14 @@ pub enum Heard {
 pub async fn log_in(
     halves: (&mut ReadHalf, &mut WriteHalf),
     session: Session,
+    connection: &Arc<Connection>,
     gate: &Gate,
     clients: &Clients,
 ) -> Option<Session> {
     let session = Arc::new(session);
     let limit = LIMIT.min(session.listener.idle_max);
     // In a box: the connection would have the room for it as long as it lives.
-    let talk = Box::pin(talk(halves, &session, gate, clients));
+    let talk = Box::pin(talk(halves, &session, connection, gate, clients));
     let talked = timeout(limit, talk).await;
     let reason = match talked {
         Ok(Ok(Some(principal))) => return Some(session.of(principal)),
@@ -72,6 +75,7 @@ pub async fn log_in(
 async fn talk(
     (read, write): (&mut ReadHalf, &mut WriteHalf),
     session: &Arc<Session>,
+    connection: &Arc<Connection>,
     gate: &Gate,
     clients: &Clients,
 ) -> Result<Option<Principal>, String> {
@@ -79,11 +83,13 @@ async fn talk(
         return Ok(None);
     };
     for _ in 0..MESSAGES_MAX {
-        let Some((frame, _long)) = read_frame(read, gate).await? else {
-            return Ok(None);
+        let (frame, _memory) = match read_frame(read, connection, gate, &clients.broker).await {
+            Ok(frame) => frame,
+            Err(FrameError::Disconnected) => return Ok(None),
+            Err(error) => return Err(error.to_string()),
         };
         let written = if login.is_bare() {
-            let answer = match hear(&clients.broker, session, &frame).await {
+            let answer = match hear(&clients.broker, session, connection, &frame).await {
                 Heard::Answer(answer) | Heard::LoggedIn(answer, _) => answer,
                 // Without headers there is no way to say more.
                 Heard::Refused(_) | Heard::OutOfTurn => return Ok(None),
@@ -91,7 +97,7 @@ async fn talk(
             let length = u32::try_from(answer.len()).unwrap_or(0).to_be_bytes();
             write.write_all(&[&length, &*answer].concat()).await
         } else {
-            let reply = answer(clients, session, frame).await?;
+            let reply = answer(clients, session, connection, frame).await?;
             if login.is_outdated() {
                 return Ok(None);
             }
@@ -108,7 +114,12 @@ async fn talk(
 }
 
 /// Answers one of the few requests that are good for something before a login.
-async fn answer(clients: &Clients, session: &Arc<Session>, frame: Bytes) -> Result<Reply, String> {
+async fn answer(
+    clients: &Clients,
+    session: &Arc<Session>,
+    connection: &Arc<Connection>,
+    frame: Bytes,
+) -> Result<Reply, String> {
     let key = frame.first_chunk().copied().map(i16::from_be_bytes);
     let api = key.and_then(|key| ApiKey::try_from(key).ok());
     match api {
@@ -116,7 +127,7 @@ async fn answer(clients: &Clients, session: &Arc<Session>, frame: Bytes) -> Resu
         Some(other) => return Err(format!("it asks for {other:?} before it has logged in")),
         None => return Err("it does not speak Kafka's protocol".to_owned()),
     }
-    let started = dispatch::start(clients, session, frame)?;
+    let started = dispatch::start(clients, session, connection, dispatch::parse(frame)?)?;
     let reply = started.answer.await.map_err(|error| error.to_string())?;
     let reply = reply.unwrap_or_default();
     let took = started.began.elapsed();
@@ -125,40 +136,28 @@ async fn answer(clients: &Clients, session: &Arc<Session>, frame: Bytes) -> Resu
     Ok(reply)
 }
 
-/// One message, and the right to have a long one in memory; `None` at the end of the stream.
-async fn read_frame<'a>(
+/// One message. It is charged to a pool of its own, so that unauthenticated clients cannot delay
+/// the requests of others.
+async fn read_frame(
     read: &mut ReadHalf,
-    gate: &'a Gate,
-) -> Result<Option<(Bytes, Option<SemaphorePermit<'a>>)>, String> {
-    let mut length = [0; 4];
-    if read.read_exact(&mut length).await.is_err() {
-        return Ok(None);
-    }
+    connection: &Connection,
+    gate: &Gate,
+    broker: &Broker,
+) -> Result<(Bytes, Lease), FrameError> {
     let max = gate.settings.receive_bytes_max;
-    let is_tls = length.starts_with(&TLS_HANDSHAKE);
-    let length = u32::from_be_bytes(length) as usize;
-    if length > max {
-        return Err(match is_tls {
-            true => "it speaks TLS, and this listener does not".to_owned(),
-            false => {
-                format!("a message of {length} bytes; sasl.server.max.receive.size = {max}")
-            }
-        });
-    }
-    let is_long = length >= LONG_BYTES;
-    let long = match is_long {
-        true => gate.long_messages.acquire().await.ok(),
-        false => None,
-    };
-    // It grows with what comes: a length alone takes no memory.
-    let mut frame = BytesMut::new();
-    let filled = fill(read, &mut frame, length, Duration::MAX).await;
-    Ok(filled.is_ok().then(|| (frame.freeze(), long)))
+    let length = frame::read_length(read, "sasl.server.max.receive.size", max).await?;
+    let pool = &broker.request_memory.logins;
+    frame::read_body(read, length, pool, &connection.frame_reserve).await
 }
 
 /// Takes what a client says to prove who it is, at the beginning or to renew its login. Whoever is
 /// refused waits for a while.
-pub async fn hear(broker: &Broker, session: &Session, message: &[u8]) -> Heard {
+pub async fn hear(
+    broker: &Broker,
+    session: &Session,
+    connection: &Connection,
+    message: &[u8],
+) -> Heard {
     let (Some(gate), Some(login)) = (&session.listener.login, &session.login) else {
         return Heard::OutOfTurn;
     };
@@ -187,6 +186,9 @@ pub async fn hear(broker: &Broker, session: &Session, message: &[u8]) -> Heard {
         };
         match exchange.next(&knowledge, message).await {
             Step::Answer(answer) => {
+                if mechanism.is_by_password() {
+                    connection.set_scram_name(scram_name(message));
+                }
                 login.go_on(exchange);
                 return Heard::Answer(answer);
             }
@@ -194,6 +196,7 @@ pub async fn hear(broker: &Broker, session: &Session, message: &[u8]) -> Heard {
                 let times = (gate.settings.session_max, now_ms());
                 match login.prove(mechanism, &proof, times) {
                     Ok(lasts) => {
+                        connection.set_credential(credential(connection, mechanism, &proof));
                         let counted = if is_renewal {
                             &gate.renewed
                         } else {
@@ -228,6 +231,23 @@ pub async fn hear(broker: &Broker, session: &Session, message: &[u8]) -> Heard {
         login.forget();
     }
     Heard::Refused(told)
+}
+
+/// The name in a valid first message of SCRAM, `n,,n=NAME,r=NONCE`. Only token ids are used, which
+/// have no characters that SCRAM escapes.
+fn scram_name(first_message: &[u8]) -> String {
+    let attribute = first_message.split(|byte| *byte == b',').nth(2);
+    let name = attribute.and_then(|attribute| attribute.strip_prefix(b"n="));
+    String::from_utf8_lossy(name.unwrap_or_default()).into_owned()
+}
+
+/// The entry of the metadata whose removal ends the connection.
+fn credential(connection: &Connection, mechanism: Mechanism, proof: &Proof) -> Option<Credential> {
+    let scram_name = connection.take_scram_name();
+    match proof.by_token {
+        true => Some(Credential::Token(scram_name)),
+        false => (mechanism.is_by_password()).then(|| Credential::User(proof.user.clone())),
+    }
 }
 
 /// Notes that a client is refused, and has it wait: guessing takes time, and nobody else's.

@@ -5,6 +5,7 @@ use super::table::Api;
 use crate::broker::Broker;
 use crate::listeners::session::Session;
 use crate::metadata::changes::Refused;
+use crate::protocols::kafka::open_connections::Connection;
 use crate::quotas::Bill;
 use crate::security::{CLUSTER, Operation, Resource, Right, printable};
 use crate::traces::Request;
@@ -18,6 +19,7 @@ pub struct RequestContext {
     pub broker: Arc<Broker>,
     /// The connection it came by.
     pub session: Arc<Session>,
+    pub connection: Arc<Connection>,
     /// The name that the client gives itself, in every request anew.
     pub client_id: Option<StrBytes>,
     pub fetch_sessions: Arc<FetchSessions>,
@@ -65,7 +67,7 @@ impl RequestContext {
             operation,
             resource,
         };
-        let (who, name) = (&self.session.principal, printable(name));
+        let (who, name) = (shortened(self.session.principal.as_text()), shortened(name));
         let message = format!("{who} may not {right} {name}.");
         Err(Refused::new(error_for(resource), message))
     }
@@ -81,7 +83,7 @@ impl RequestContext {
             |refused| match self.has(Operation::Describe, Resource::Topic, topic) {
                 true => refused,
                 false => {
-                    let who = &self.session.principal;
+                    let who = shortened(self.session.principal.as_text());
                     let message = format!("{who} may not {operation:?} this topic.");
                     Refused::new(refused.error, message)
                 }
@@ -141,6 +143,17 @@ impl RequestContext {
         );
         right
     }
+}
+
+/// A name for an error message, of which a response may have one for each partition.
+fn shortened(name: &str) -> String {
+    const BYTES_MAX: usize = 255;
+    let mut shown = printable(&name[..name.floor_char_boundary(BYTES_MAX)]);
+    if name.len().max(shown.len()) > BYTES_MAX {
+        shown.truncate(shown.floor_char_boundary(BYTES_MAX));
+        shown.push_str("...");
+    }
+    shown
 }
 
 /// What a client is told that lacks a right to such a resource.

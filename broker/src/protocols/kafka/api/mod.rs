@@ -9,6 +9,7 @@
 pub mod cluster;
 pub mod configs;
 pub mod context;
+mod entries;
 pub mod groups;
 pub mod records;
 mod repeated;

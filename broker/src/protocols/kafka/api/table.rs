@@ -1,13 +1,11 @@
 //! What the broker knows of an API: its versions, who may call it, and who answers.
 
 use super::context::RequestContext;
-use crate::protocols::kafka::wire::layout::{Layout, Shape};
+use crate::protocols::kafka::wire::layout::Shape;
 use crate::protocols::kafka::wire::reply::{Answer, Head, codec_version};
-use crate::protocols::kafka::wire::shape;
 use crate::security::Right;
 use bytes::{Buf, Bytes};
 use kafka_protocol::protocol::{Decodable, Message};
-use std::fmt::Display;
 
 /// One API.
 pub struct Api {
@@ -42,7 +40,8 @@ impl Api {
 
 /// The APIs of a room, a line each: `Request, newest version, file, [rights];`. Their `handle`
 /// functions take a request and give the response. `file::start` sees requests in the order in
-/// which they came, and makes the answer's bytes itself.
+/// which they came, and makes the answer's bytes itself. `file::try_handle` is like `handle`, but
+/// fails when its response grows too large (see `entries`).
 macro_rules! apis {
     ($($request:ident, $newest:literal, $file:ident $(:: $start:ident)?, [$($operation:ident $resource:ident),*];)*) => {
         pub const APIS: &[$crate::protocols::kafka::api::table::Api] = &[$(
@@ -76,16 +75,11 @@ macro_rules! apis {
     };
 }
 
-/// Decodes a request, and tells how many bytes come after it.
-pub fn decode<M: Decodable + Message + Layout>(
-    head: Head,
-    mut body: Bytes,
-) -> Result<(M, usize), String> {
-    let malformed = |e: &dyn Display| format!("malformed: {e}");
-    // The decoder takes memory by the counts it reads.
-    shape::check(&M::LAYOUT, head.version, &body).map_err(|e| malformed(&e))?;
+/// Decodes a request, and tells how many bytes come after it. The decoder allocates by the counts
+/// that it reads, so `dispatch::parse` has to have checked them.
+pub fn decode<M: Decodable + Message>(head: Head, mut body: Bytes) -> Result<(M, usize), String> {
     let version = codec_version::<M>(head.version);
-    let request = M::decode(&mut body, version).map_err(|e| malformed(&e))?;
+    let request = M::decode(&mut body, version).map_err(|e| format!("malformed: {e}"))?;
     Ok((request, body.remaining()))
 }
 
@@ -100,6 +94,12 @@ pub fn note_rest(request: &str, head: Head, left: usize) {
 macro_rules! begin {
     (start $file:ident, $context:ident, $head:ident, $request:ident) => {
         $file::start($context, $head, $request)
+    };
+    (try_handle $file:ident, $context:ident, $head:ident, $request:ident) => {
+        Box::pin(async move {
+            let response = $file::try_handle(&$context, $request, $head.version).await?;
+            $head.encode(&response).map(Some)
+        })
     };
     ($file:ident, $context:ident, $head:ident, $request:ident) => {
         Box::pin(async move {

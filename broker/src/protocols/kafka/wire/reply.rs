@@ -1,5 +1,6 @@
 //! Bytes of a response, ready to be written without joining them.
 
+use crate::protocols::kafka::limits::{Exceeded, RESPONSE_BYTES_MAX};
 use bytes::{BufMut, BytesMut};
 use kafka_protocol::messages::ResponseHeader;
 use kafka_protocol::protocol::{Encodable, HeaderVersion, Message};
@@ -19,12 +20,18 @@ pub struct Head {
 
 impl Head {
     /// Encodes a response message.
+    ///
+    /// # Errors
+    /// When it is too large, or has a field that its version lacks.
     pub fn encode<M: Encodable + Message + HeaderVersion>(
         self,
         message: &M,
     ) -> anyhow::Result<Reply> {
         let mut buffer = start::<M>(self)?;
         message.encode(&mut buffer, codec_version::<M>(self.version))?;
+        if buffer.len() > RESPONSE_BYTES_MAX {
+            return Err(Exceeded::Response.into());
+        }
         Ok(finish(buffer, Vec::new()))
     }
 }
@@ -38,6 +45,12 @@ pub struct Reply {
 impl Reply {
     pub fn len(&self) -> usize {
         self.pieces.iter().map(|piece| piece.len()).sum()
+    }
+
+    /// Bytes before the first fetched record, which are all bytes of other responses. Records are
+    /// slices of the log.
+    pub fn allocated_bytes(&self) -> usize {
+        self.pieces.first().map_or(0, |first| first.len())
     }
 
     pub fn is_empty(&self) -> bool {

@@ -2,25 +2,34 @@
 //!
 //! The decoders of `kafka-protocol` take memory for an array by the count in front of it, so a
 //! frame of twenty bytes could ask for a hundred gigabytes. This walk follows the same layout
-//! without taking any memory, and refuses a count that the bytes behind it cannot hold and a
-//! request whose decoded form would be out of all proportion to its size.
+//! without taking any memory. It refuses a count that the bytes behind it cannot hold, and a
+//! request beyond the [limits](crate::protocols::kafka::limits) on elements and text.
 
 use super::layout::{Field, HEADER, Kind, Shape};
+use crate::protocols::kafka::limits::{ELEMENTS_MAX, Exceeded, TEXT_BYTES_MAX};
 
-/// What a decoded element takes, rounded up; the codec's own structs stay below it.
-const STRUCT_BYTES: usize = 128;
-const STRING_BYTES: usize = 32;
-/// The tree node that holds a struct's first eleven unknown tagged fields, and a share of the next.
-const FIRST_TAG_BYTES: usize = 512;
-const NEXT_TAG_BYTES: usize = 96;
+/// What one element typically takes: decoded, in its handler, and in the response.
+const ELEMENT_MEMORY_BYTES: usize = 512;
+/// Copies that handlers and responses typically make of a name.
+const TEXT_COPIES: usize = 2;
 
-/// Decoded form of any request that may be this large whatever the frame.
-const ALWAYS_ALLOWED_BYTES: usize = 1 << 20;
-/// Bytes of decoded form allowed for each byte of frame.
-const GROWTH_MAX: usize = 32;
-/// Never more than this. Half a million partitions fit; record batches are slices of the frame and
-/// count nothing.
-const DECODED_MAX_BYTES: usize = 64 << 20;
+/// How much a request contains.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Extent {
+    /// Bytes of the request itself; more may follow it.
+    pub bytes: usize,
+    /// As [`ELEMENTS_MAX`] counts them.
+    pub elements: usize,
+    /// As [`TEXT_BYTES_MAX`] counts them.
+    pub text_bytes: usize,
+}
+
+impl Extent {
+    /// An estimate of the memory that handling the request takes, in addition to its frame.
+    pub fn memory_bytes(&self) -> usize {
+        self.elements * ELEMENT_MEMORY_BYTES + self.text_bytes * TEXT_COPIES
+    }
+}
 
 /// Why a request is refused before it is decoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -33,8 +42,8 @@ pub enum Malformed {
     Count { count: i64, left: usize },
     #[error("tagged field {tag} is not {size} bytes long")]
     TagSize { tag: u32, size: usize },
-    #[error("it would take {0} bytes of memory or more")]
-    TooCostly(usize),
+    #[error(transparent)]
+    TooCostly(Exceeded),
 }
 
 /// Bytes of `body` that a request of this layout and version takes.
@@ -42,7 +51,20 @@ pub enum Malformed {
 /// # Errors
 /// When `body` cannot be such a request, or decoding it would take too much memory.
 pub fn check(layout: &Shape, version: i16, body: &[u8]) -> Result<usize, Malformed> {
-    walk(layout, version, body)
+    measure(layout, version, body).map(|extent| extent.bytes)
+}
+
+/// As [`check`], with all that the request contains.
+///
+/// # Errors
+/// As [`check`].
+pub fn measure(layout: &Shape, version: i16, body: &[u8]) -> Result<Extent, Malformed> {
+    let mut walk = Walk::new(layout, version, body);
+    walk.fields(layout.fields)?;
+    Ok(Extent {
+        bytes: body.len() - walk.left.len(),
+        ..walk.extent
+    })
 }
 
 /// The same for a request header.
@@ -50,7 +72,7 @@ pub fn check(layout: &Shape, version: i16, body: &[u8]) -> Result<usize, Malform
 /// # Errors
 /// As [`check`].
 pub fn check_header(header_version: i16, frame: &[u8]) -> Result<usize, Malformed> {
-    walk(&HEADER, header_version, frame)
+    check(&HEADER, header_version, frame)
 }
 
 /// Bytes that the first fields of a message take; its tagged ones come after all others.
@@ -59,42 +81,44 @@ pub fn check_header(header_version: i16, frame: &[u8]) -> Result<usize, Malforme
 /// When `body` does not begin with such fields.
 pub fn length_of(first: &Shape, version: i16, body: &[u8]) -> Result<usize, Malformed> {
     let mut walk = Walk::new(first, version, body);
+    // Responses are walked, too, and the limits of requests do not apply to them.
+    walk.is_limited = false;
     walk.plain(first.fields)?;
     Ok(body.len() - walk.left.len())
-}
-
-fn walk(shape: &Shape, version: i16, bytes: &[u8]) -> Result<usize, Malformed> {
-    let mut walk = Walk::new(shape, version, bytes);
-    walk.fields(shape.fields)?;
-    Ok(bytes.len() - walk.left.len())
 }
 
 struct Walk<'a> {
     left: &'a [u8],
     version: i16,
     flexible: bool,
-    cost: usize,
-    cost_max: usize,
+    is_limited: bool,
+    extent: Extent,
+    /// Bytes of the strings that are fields of the current struct.
+    own_text_bytes: usize,
 }
 
 impl<'a> Walk<'a> {
     fn new(shape: &Shape, version: i16, bytes: &'a [u8]) -> Walk<'a> {
-        let grown = bytes.len().saturating_mul(GROWTH_MAX);
         Walk {
             left: bytes,
             version,
             flexible: version >= shape.flexible,
-            cost: 0,
-            cost_max: grown.clamp(ALWAYS_ALLOWED_BYTES, DECODED_MAX_BYTES),
+            is_limited: true,
+            extent: Extent::default(),
+            own_text_bytes: 0,
         }
     }
 
     fn fields(&mut self, fields: &'static [Field]) -> Result<(), Malformed> {
+        let outer_text_bytes = std::mem::take(&mut self.own_text_bytes);
+        let elements_before = self.extent.elements;
         self.plain(fields)?;
         if self.flexible {
             self.tags(fields)?;
         }
-        Ok(())
+        let own_text_bytes = std::mem::replace(&mut self.own_text_bytes, outer_text_bytes);
+        let nested = self.extent.elements - elements_before;
+        self.add_text(own_text_bytes.saturating_mul(1 + nested))
     }
 
     fn plain(&mut self, fields: &'static [Field]) -> Result<(), Malformed> {
@@ -110,8 +134,10 @@ impl<'a> Walk<'a> {
     fn field(&mut self, kind: Kind) -> Result<(), Malformed> {
         match kind {
             Kind::Fixed(size) => self.skip(size),
-            Kind::String if self.flexible => self.compact_string(),
-            Kind::String | Kind::ShortString => self.short_string(),
+            Kind::String | Kind::ShortString => {
+                self.own_text_bytes += self.string(kind)?;
+                Ok(())
+            }
             Kind::Bytes if self.flexible => self.compact_bytes(),
             Kind::Bytes => {
                 let length = self.int32()?;
@@ -119,16 +145,24 @@ impl<'a> Walk<'a> {
             }
             Kind::Fixeds(size) => {
                 let count = self.count()?;
+                // An array of single bytes, such as acknowledgement types, is data like a string.
+                match size {
+                    1 => self.add_text(count)?,
+                    _ => self.add_elements(count)?,
+                }
                 self.skip(count.saturating_mul(size))
             }
             Kind::Strings => {
                 let count = self.count()?;
-                self.pay(count.saturating_mul(STRING_BYTES))?;
-                (0..count).try_for_each(|_| self.field(Kind::String))
+                self.add_elements(count)?;
+                (0..count).try_for_each(|_| {
+                    let bytes = self.string(Kind::String)?;
+                    self.add_text(bytes)
+                })
             }
             Kind::Structs(fields) => {
                 let count = self.count()?;
-                self.pay(count.saturating_mul(STRUCT_BYTES))?;
+                self.add_elements(count)?;
                 (0..count).try_for_each(|_| self.fields(fields))
             }
             Kind::OptionalStruct(fields) => {
@@ -144,7 +178,6 @@ impl<'a> Walk<'a> {
         let count = self.varint()?;
         // A tag and a size, a byte each at least.
         self.holds(i64::from(count))?;
-        let mut unknown = false;
         for _ in 0..count {
             let tag = self.varint()?;
             let size = self.varint()? as usize;
@@ -159,12 +192,7 @@ impl<'a> Walk<'a> {
                     return Err(Malformed::TagSize { tag, size });
                 }
             } else {
-                self.pay(if unknown {
-                    NEXT_TAG_BYTES
-                } else {
-                    FIRST_TAG_BYTES
-                })?;
-                unknown = true;
+                self.add_elements(1)?;
                 self.skip(size)?;
             }
         }
@@ -203,19 +231,22 @@ impl<'a> Walk<'a> {
         self.skip(length as usize)
     }
 
-    /// No longer than older versions can say, as in Kafka: what is stored has lengths of two bytes.
-    fn compact_string(&mut self) -> Result<(), Malformed> {
-        let length = self.varint()?.saturating_sub(1);
-        if length > i16::MAX.unsigned_abs().into() {
-            return Err(Malformed::Length(length.into()));
-        }
-        self.skip(length as usize)
-    }
-
-    fn short_string(&mut self) -> Result<(), Malformed> {
-        let (length, rest) = self.left.split_first_chunk().ok_or(Malformed::Truncated)?;
-        self.left = rest;
-        self.skip(self.length(i64::from(i16::from_be_bytes(*length)))?)
+    /// Skips a string, and returns its length. A compact one is no longer than older versions can
+    /// say, as in Kafka: what is stored has lengths of two bytes.
+    fn string(&mut self, kind: Kind) -> Result<usize, Malformed> {
+        let length = if self.flexible && matches!(kind, Kind::String) {
+            let length = self.varint()?.saturating_sub(1);
+            if length > i16::MAX.unsigned_abs().into() {
+                return Err(Malformed::Length(length.into()));
+            }
+            length as usize
+        } else {
+            let (length, rest) = self.left.split_first_chunk().ok_or(Malformed::Truncated)?;
+            self.left = rest;
+            self.length(i64::from(i16::from_be_bytes(*length)))?
+        };
+        self.skip(length)?;
+        Ok(length)
     }
 
     fn int32(&mut self) -> Result<i32, Malformed> {
@@ -243,11 +274,51 @@ impl<'a> Walk<'a> {
         Ok(())
     }
 
-    fn pay(&mut self, bytes: usize) -> Result<(), Malformed> {
-        self.cost = self.cost.saturating_add(bytes);
-        if self.cost > self.cost_max {
-            return Err(Malformed::TooCostly(self.cost));
+    fn add_elements(&mut self, count: usize) -> Result<(), Malformed> {
+        self.extent.elements += count;
+        if self.is_limited && self.extent.elements > ELEMENTS_MAX {
+            return Err(Malformed::TooCostly(Exceeded::Elements));
         }
         Ok(())
+    }
+
+    fn add_text(&mut self, bytes: usize) -> Result<(), Malformed> {
+        self.extent.text_bytes = self.extent.text_bytes.saturating_add(bytes);
+        if self.is_limited && self.extent.text_bytes > TEXT_BYTES_MAX {
+            return Err(Malformed::TooCostly(Exceeded::Text));
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocols::kafka::wire::layout::{INT32S, STRING, shape, structs};
+
+    const TOPICS: Shape = shape(1, &[structs(&[STRING, INT32S])]);
+
+    fn one_topic(name_bytes: usize, partitions: usize) -> Result<Extent, Malformed> {
+        let mut body = 1_i32.to_be_bytes().to_vec();
+        body.extend((name_bytes as i16).to_be_bytes());
+        body.resize(body.len() + name_bytes, b'x');
+        body.extend((partitions as i32).to_be_bytes());
+        body.resize(body.len() + 4 * partitions, 0);
+        measure(&TOPICS, 0, &body)
+    }
+
+    #[test]
+    fn numbers_count_as_elements() {
+        let largest = one_topic(249, ELEMENTS_MAX - 1).expect("within the limits");
+        assert_eq!(largest.elements, ELEMENTS_MAX);
+        let refused = Malformed::TooCostly(Exceeded::Elements);
+        assert_eq!(one_topic(1, ELEMENTS_MAX), Err(refused));
+    }
+
+    #[test]
+    fn a_name_counts_for_each_element_below_it() {
+        assert_eq!(one_topic(10, 3).map(|extent| extent.text_bytes), Ok(40));
+        let refused = Malformed::TooCostly(Exceeded::Text);
+        assert_eq!(one_topic(30_000, 100_000), Err(refused));
     }
 }

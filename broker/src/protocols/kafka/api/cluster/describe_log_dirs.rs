@@ -5,7 +5,7 @@ use crate::protocols::kafka::wire::layout::{Layout, Shape};
 use crate::protocols::kafka::wire::text::text;
 use crate::security::Operation;
 use kafka_protocol::error::ResponseError;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use tidelog_proto_kafka::describe_log_dirs::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
@@ -29,8 +29,10 @@ pub async fn handle(
     let cluster = &context.broker.cluster;
     // Somebody may ask for many topics of a broker that has many more.
     let asked = request.topics.as_ref().map(|topics| {
-        let topics = topics.iter().map(|t| (t.topic.as_str(), &t.partitions));
-        topics.collect::<HashMap<_, _>>()
+        let topics = topics
+            .iter()
+            .map(|t| (t.topic.as_str(), t.partitions.iter().collect()));
+        topics.collect::<HashMap<_, HashSet<_>>>()
     });
     let wanted = |topic: &str, partition: i32| {
         asked.as_ref().is_none_or(|topics| {

@@ -10,6 +10,7 @@ use crate::config::topic::{TopicSource, effective};
 use crate::metadata::MetadataImage;
 use crate::metadata::changes::check_topic_name;
 use crate::protocols::kafka::api::context::RequestContext;
+use crate::protocols::kafka::api::entries::ResponseSize;
 use crate::protocols::kafka::api::topics::create_topics::source_code;
 use crate::protocols::kafka::wire::layout::{
     BOOL, INT8, Layout, STRING, STRINGS, Shape, shape, structs,
@@ -24,6 +25,7 @@ use kafka_protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResponse, DescribeConfigsResult,
     DescribeConfigsSynonym,
 };
+use kafka_protocol::protocol::Encodable;
 use std::collections::BTreeMap;
 use tidelog_replication::BrokerId;
 
@@ -41,11 +43,12 @@ impl Layout for DescribeConfigsRequest {
     const LAYOUT: Shape = shape(4, &[structs(&[INT8, STRING, STRINGS]), BOOL, BOOL.since(3)]);
 }
 
-pub async fn handle(
+pub async fn try_handle(
     context: &RequestContext,
     request: DescribeConfigsRequest,
-    _version: i16,
-) -> DescribeConfigsResponse {
+    version: i16,
+) -> anyhow::Result<DescribeConfigsResponse> {
+    let mut size = ResponseSize::new(context);
     let image = context.broker.cluster.metadata.load_full();
     let results = request
         .resources
@@ -59,15 +62,17 @@ pub async fn handle(
             let answer = DescribeConfigsResult::default()
                 .with_resource_type(resource.resource_type)
                 .with_resource_name(resource.resource_name.clone());
-            match describe(context, &image, &asked) {
+            let result = match describe(context, &image, &asked) {
                 Ok(configs) => answer.with_configs(configs).with_error_message(None),
                 Err((error, message)) => answer
                     .with_error_code(error.code())
                     .with_error_message(Some(text(message))),
-            }
+            };
+            size.add(result.compute_size(version)?)?;
+            Ok(result)
         })
-        .collect();
-    DescribeConfigsResponse::default().with_results(results)
+        .collect::<anyhow::Result<_>>()?;
+    Ok(DescribeConfigsResponse::default().with_results(results))
 }
 
 struct Asked<'a> {

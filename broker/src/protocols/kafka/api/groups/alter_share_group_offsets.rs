@@ -8,6 +8,7 @@ use crate::coordinator::group::share::topics::TopicsAsked;
 use crate::metadata::changes::Refused;
 use crate::peer_calls::{AskQueue, Offsets, QueueAsked};
 use crate::protocols::kafka::api::context::RequestContext;
+use crate::protocols::kafka::api::entries::CONCURRENT_MAX;
 use crate::protocols::kafka::wire::layout::{Layout, Shape};
 use crate::protocols::kafka::wire::text::text;
 use crate::security::{Operation, Resource};
@@ -72,9 +73,11 @@ async fn alter(
     };
     let asked: Vec<AskQueue> = request.topics.iter().filter(known).flat_map(asks).collect();
     admit(context, group, &request.topics, &ids).await?;
-    let mut told = leaders::ask(&context.broker, group, asked)
-        .await
-        .into_iter();
+    let mut told = Vec::with_capacity(asked.len());
+    for some in asked.chunks(CONCURRENT_MAX) {
+        told.extend(leaders::ask(&context.broker, group, some.to_vec()).await);
+    }
+    let mut told = told.into_iter();
     let responses = request.topics.iter().map(|topic| {
         let id = &ids[topic.topic_name.as_str()];
         let partitions = topic.partitions.iter().map(|partition| {

@@ -3,6 +3,7 @@
 use crate::coordinator::group::{Answer, Request};
 use crate::protocols::kafka::api::cluster::operations;
 use crate::protocols::kafka::api::context::RequestContext;
+use crate::protocols::kafka::api::entries::describe_all;
 use crate::protocols::kafka::wire::layout::{BOOL, Layout, STRINGS, Shape, shape};
 use crate::protocols::kafka::wire::text::text;
 use crate::security::{Operation, Resource};
@@ -11,25 +12,26 @@ use kafka_protocol::messages::consumer_group_describe_response::DescribedGroup;
 use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, GroupId,
 };
+use kafka_protocol::protocol::Encodable;
 use std::collections::BTreeSet;
 
 impl Layout for ConsumerGroupDescribeRequest {
     const LAYOUT: Shape = shape(0, &[STRINGS, BOOL]);
 }
 
-pub async fn handle(
+pub async fn try_handle(
     context: &RequestContext,
     request: ConsumerGroupDescribeRequest,
-    _version: i16,
-) -> ConsumerGroupDescribeResponse {
-    let mut groups = Vec::with_capacity(request.group_ids.len());
-    for id in &request.group_ids {
-        let mut group = describe(context, id).await;
+    version: i16,
+) -> anyhow::Result<ConsumerGroupDescribeResponse> {
+    let one = |id: GroupId| async move {
+        let group = describe(context, &id).await;
         let asked = request.include_authorized_operations && group.error_code == 0;
-        group.authorized_operations = operations::if_asked(context, asked, Resource::Group, id);
-        groups.push(group);
-    }
-    ConsumerGroupDescribeResponse::default().with_groups(groups)
+        group.with_authorized_operations(operations::if_asked(context, asked, Resource::Group, &id))
+    };
+    let size = |group: &DescribedGroup| group.compute_size(version);
+    let groups = describe_all(context, request.group_ids, Clone::clone, one, size).await?;
+    Ok(ConsumerGroupDescribeResponse::default().with_groups(groups))
 }
 
 async fn describe(context: &RequestContext, id: &GroupId) -> DescribedGroup {

@@ -5,10 +5,10 @@ use crate::coordinator::group::share::forget::forget;
 use crate::coordinator::group::{Answer, Request};
 use crate::metadata::changes::Refused;
 use crate::protocols::kafka::api::context::RequestContext;
+use crate::protocols::kafka::api::entries::handle_all;
 use crate::protocols::kafka::wire::layout::{Layout, Shape};
 use crate::protocols::kafka::wire::text::text;
 use crate::security::{Operation, Resource};
-use futures_util::future::join_all;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::protocol::StrBytes;
 use tidelog_proto_kafka::delete_groups::DeletableGroupResult;
@@ -23,8 +23,8 @@ pub async fn handle(
     request: DeleteGroupsRequest,
     _version: i16,
 ) -> DeleteGroupsResponse {
-    let each = request.groups_names.iter().map(|id| delete(context, id));
-    let results = join_all(each).await;
+    let one = |id: StrBytes| async move { delete(context, &id).await };
+    let results = handle_all(request.groups_names.clone(), one).await;
     let results = request.groups_names.into_iter().zip(results);
     let results = results.map(|(group_id, result)| match result {
         Ok(()) => DeletableGroupResult {

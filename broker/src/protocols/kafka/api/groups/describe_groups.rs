@@ -3,13 +3,14 @@
 use crate::coordinator::group::{Answer, Request};
 use crate::protocols::kafka::api::cluster::operations;
 use crate::protocols::kafka::api::context::RequestContext;
+use crate::protocols::kafka::api::entries::describe_all;
 use crate::protocols::kafka::wire::layout::{BOOL, Layout, STRINGS, Shape, shape};
 use crate::protocols::kafka::wire::text::text;
 use crate::security::{Operation, Resource};
-use futures_util::future::join_all;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::describe_groups_response::DescribedGroup;
 use kafka_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse, GroupId};
+use kafka_protocol::protocol::Encodable;
 
 /// First version that says that a group is not there, rather than that it is dead, and has texts.
 const NOT_FOUND: i16 = 6;
@@ -18,25 +19,25 @@ impl Layout for DescribeGroupsRequest {
     const LAYOUT: Shape = shape(5, &[STRINGS, BOOL.since(3)]);
 }
 
-pub async fn handle(
+pub async fn try_handle(
     context: &RequestContext,
     request: DescribeGroupsRequest,
     version: i16,
-) -> DescribeGroupsResponse {
-    let each = request.groups.iter();
-    let each = each.map(|id| describe(context, id, version));
-    let mut groups = join_all(each).await;
-    for group in &mut groups {
+) -> anyhow::Result<DescribeGroupsResponse> {
+    let one = |id: GroupId| async move {
+        let mut group = describe(context, &id, version).await;
         if version >= NOT_FOUND && group.error_code == 0 && &*group.group_state == "Dead" {
             group.error_code = ResponseError::GroupIdNotFound.code();
             let message = format!("Group {} not found.", group.group_id.0);
             group.error_message = Some(text(message));
         }
         let asked = request.include_authorized_operations && group.error_code == 0;
-        let id = group.group_id.as_str();
-        group.authorized_operations = operations::if_asked(context, asked, Resource::Group, id);
-    }
-    DescribeGroupsResponse::default().with_groups(groups)
+        group.authorized_operations = operations::if_asked(context, asked, Resource::Group, &id);
+        group
+    };
+    let size = |group: &DescribedGroup| group.compute_size(version);
+    let groups = describe_all(context, request.groups, Clone::clone, one, size).await?;
+    Ok(DescribeGroupsResponse::default().with_groups(groups))
 }
 
 async fn describe(context: &RequestContext, id: &GroupId, version: i16) -> DescribedGroup {

@@ -8,11 +8,13 @@ use crate::coordinator::group::share::topics::TopicsAsked;
 use crate::metadata::changes::Refused;
 use crate::peer_calls::{AskQueue, QueueAsked};
 use crate::protocols::kafka::api::context::RequestContext;
+use crate::protocols::kafka::api::entries::{describe_all, handle_all};
 use crate::protocols::kafka::wire::layout::{Layout, Shape};
 use crate::protocols::kafka::wire::text::text;
 use crate::security::{Operation, Resource};
-use futures_util::future::join_all;
 use kafka_protocol::error::ResponseError;
+use std::collections::HashSet;
+use tidelog_proto_kafka::codec::encoded_size;
 use tidelog_proto_kafka::describe_share_group_offsets::{
     RequestGroup, RequestTopic, ResponseGroup, ResponsePartition, ResponseTopic,
 };
@@ -22,12 +24,12 @@ impl Layout for DescribeShareGroupOffsetsRequest {
     const LAYOUT: Shape = Self::TABLE.shape;
 }
 
-pub async fn handle(
+pub async fn try_handle(
     context: &RequestContext,
     request: DescribeShareGroupOffsetsRequest,
-    _version: i16,
-) -> DescribeShareGroupOffsetsResponse {
-    let each = request.groups.into_iter().map(async |asked| {
+    version: i16,
+) -> anyhow::Result<DescribeShareGroupOffsetsResponse> {
+    let one = |asked: RequestGroup| async move {
         let group_id = asked.group_id.clone();
         match describe(context, asked).await {
             Ok(topics) => ResponseGroup {
@@ -42,11 +44,14 @@ pub async fn handle(
                 ..ResponseGroup::default()
             },
         }
-    });
-    DescribeShareGroupOffsetsResponse {
-        groups: join_all(each).await,
+    };
+    let key = |asked: &RequestGroup| asked.group_id.clone();
+    let table = &DescribeShareGroupOffsetsResponse::TABLE;
+    let size = |group: &_| Ok(encoded_size(table, group, version)?);
+    Ok(DescribeShareGroupOffsetsResponse {
+        groups: describe_all(context, request.groups, key, one, size).await?,
         ..DescribeShareGroupOffsetsResponse::default()
-    }
+    })
 }
 
 async fn describe(
@@ -56,14 +61,19 @@ async fn describe(
     share_version::demand(context)?;
     let group = asked.group_id.as_str();
     context.demand(Operation::Describe, Resource::Group, group)?;
-    let topics = match asked.topics {
+    let mut topics = match asked.topics {
         Some(topics) => topics,
         None => all_topics(context, group).await?,
     };
-    let each = topics
-        .into_iter()
-        .map(|topic| describe_topic(context, group, topic));
-    Ok(join_all(each).await)
+    // The description of a queue can be large, so a partition is described once.
+    let mut seen = HashSet::new();
+    for topic in &mut topics {
+        let name = &topic.topic_name;
+        topic
+            .partitions
+            .retain(|index| seen.insert((name.clone(), *index)));
+    }
+    Ok(handle_all(topics, |topic| describe_topic(context, group, topic)).await)
 }
 
 /// All partitions of the topics that the group uses, and that the client may know of.

@@ -29,8 +29,18 @@ pub async fn handle(
     version: i16,
 ) -> FindCoordinatorResponse {
     let until = Instant::now() + PATIENCE;
+    // One line in the log for a request, however many keys it has.
+    let mut has_logged = false;
     if version < BATCHED {
-        return match find(context, request.key_type, &request.key, until).await {
+        return match find(
+            context,
+            request.key_type,
+            &request.key,
+            until,
+            &mut has_logged,
+        )
+        .await
+        {
             Ok(Found { id, host, port }) => FindCoordinatorResponse::default()
                 .with_error_message(Some(text("NONE")))
                 .with_node_id(id)
@@ -45,7 +55,7 @@ pub async fn handle(
     }
     let mut coordinators = Vec::with_capacity(request.coordinator_keys.len());
     for key in request.coordinator_keys {
-        let found = find(context, request.key_type, &key, until).await;
+        let found = find(context, request.key_type, &key, until, &mut has_logged).await;
         let answer = Coordinator::default().with_key(key);
         coordinators.push(match found {
             Ok(Found { id, host, port }) => answer
@@ -76,6 +86,7 @@ async fn find(
     key_type: i8,
     key: &str,
     until: Instant,
+    has_logged: &mut bool,
 ) -> Result<Found, Refused> {
     let failed = |error: ResponseError| Refused::new(error, error.to_string());
     let name = match key_type {
@@ -96,7 +107,9 @@ async fn find(
         };
         let may_come = refused.error == ResponseError::CoordinatorNotAvailable;
         if !may_come || Instant::now() >= until {
-            tracing::info!(topic = name, "no coordinator: {}", refused.message);
+            if !std::mem::replace(has_logged, true) {
+                tracing::info!(topic = name, "no coordinator: {}", refused.message);
+            }
             return Err(failed(ResponseError::CoordinatorNotAvailable));
         }
         sleep(LOOK_EVERY).await;

@@ -12,6 +12,7 @@ use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::messages::{GroupId, ListGroupsRequest, ListGroupsResponse};
 use kafka_protocol::protocol::StrBytes;
+use std::collections::HashSet;
 
 impl Layout for ListGroupsRequest {
     const LAYOUT: Shape = shape(3, &[STRINGS.since(4), STRINGS.since(5)]);
@@ -28,11 +29,17 @@ pub async fn handle(
             return ListGroupsResponse::default().with_error_code(unavailable.error().code());
         }
     };
-    let lower =
-        |all: &[StrBytes]| -> Vec<String> { all.iter().map(|s| s.trim().to_lowercase()).collect() };
+    // Filters are applied here: each shard would get its own copy of them.
+    let lower = |all: &[StrBytes]| -> HashSet<String> {
+        all.iter().map(|s| s.trim().to_lowercase()).collect()
+    };
+    let (states, types) = (lower(&request.states_filter), lower(&request.types_filter));
+    let is_wanted = |filter: &HashSet<String>, value: &str| {
+        filter.is_empty() || filter.contains(&value.to_lowercase())
+    };
     let asked = Request::List {
-        states: lower(&request.states_filter),
-        types: lower(&request.types_filter),
+        states: Vec::new(),
+        types: Vec::new(),
     };
     let groups = &context.broker.groups;
     let each = partitions
@@ -54,6 +61,7 @@ pub async fn handle(
             }
         }
     }
+    listed.retain(|group| is_wanted(&states, group.state) && is_wanted(&types, group.kind));
     let sees_all = context.sees(Operation::Describe, Resource::Cluster, CLUSTER);
     let sees = |id: &str| sees_all || context.sees(Operation::Describe, Resource::Group, id);
     let groups = listed.into_iter().filter(|group| sees(&group.id));

@@ -32,23 +32,23 @@ use tidelog_proto_kafka::{
 
 apis! {
     OffsetCommitRequest, 10, offset_commit, [Read Group, Read Topic];
-    OffsetFetchRequest, 10, offset_fetch, [Describe Group, Describe Topic];
+    OffsetFetchRequest, 10, offset_fetch::try_handle, [Describe Group, Describe Topic];
     FindCoordinatorRequest, 6, find_coordinator, [Describe Group, Describe TransactionalId];
     JoinGroupRequest, 9, join_group, [Read Group];
     HeartbeatRequest, 4, heartbeat, [Read Group];
     LeaveGroupRequest, 5, leave_group, [Read Group];
     SyncGroupRequest, 5, sync_group, [Read Group];
-    DescribeGroupsRequest, 6, describe_groups, [Describe Group];
+    DescribeGroupsRequest, 6, describe_groups::try_handle, [Describe Group];
     ListGroupsRequest, 5, list_groups, [Describe Cluster, Describe Group];
     DeleteGroupsRequest, 3, delete_groups, [Delete Group];
     OffsetDeleteRequest, 0, offset_delete, [Delete Group, Read Topic];
     ConsumerGroupHeartbeatRequest, 1, consumer_group_heartbeat, [Read Group, Describe Topic];
-    ConsumerGroupDescribeRequest, 1, consumer_group_describe, [Describe Group, Describe Topic];
+    ConsumerGroupDescribeRequest, 1, consumer_group_describe::try_handle, [Describe Group, Describe Topic];
     StreamsGroupHeartbeatRequest, 1, streams_group_heartbeat, [Read Group, Describe Topic, Create Cluster, Create Topic];
-    StreamsGroupDescribeRequest, 1, streams_group_describe, [Describe Group, Describe Topic];
+    StreamsGroupDescribeRequest, 1, streams_group_describe::try_handle, [Describe Group, Describe Topic];
     ShareGroupHeartbeatRequest, 1, share_group_heartbeat, [Read Group, Describe Topic];
-    ShareGroupDescribeRequest, 1, share_group_describe, [Describe Group, Describe Topic];
-    DescribeShareGroupOffsetsRequest, 1, describe_share_group_offsets, [Describe Group, Describe Topic];
+    ShareGroupDescribeRequest, 1, share_group_describe::try_handle, [Describe Group, Describe Topic];
+    DescribeShareGroupOffsetsRequest, 1, describe_share_group_offsets::try_handle, [Describe Group, Describe Topic];
     AlterShareGroupOffsetsRequest, 0, alter_share_group_offsets, [Read Group, Read Topic];
     DeleteShareGroupOffsetsRequest, 0, delete_share_group_offsets, [Delete Group, Read Topic];
 }

@@ -3,7 +3,9 @@
 use crate::coordinator::group::{Answer, FetchRequest, FetchedOffset, FetchedTopic, Request};
 use crate::metadata::MetadataImage;
 use crate::protocols::kafka::api::context::RequestContext;
+use crate::protocols::kafka::api::entries::describe_all;
 use crate::protocols::kafka::wire::layout::{Layout, Shape};
+use crate::protocols::kafka::wire::reply::codec_version;
 use crate::protocols::kafka::wire::text::text;
 use crate::security::{Operation, Resource};
 use kafka_protocol::error::ResponseError;
@@ -12,6 +14,8 @@ use kafka_protocol::messages::offset_fetch_response::{
     OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
 use kafka_protocol::messages::{GroupId, OffsetFetchResponse, TopicName};
+use kafka_protocol::protocol::Encodable;
+use std::collections::HashSet;
 use tidelog_proto_kafka::OffsetFetchRequest;
 use tidelog_proto_kafka::offset_fetch::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 
@@ -26,20 +30,22 @@ impl Layout for OffsetFetchRequest {
     const LAYOUT: Shape = Self::TABLE.shape;
 }
 
-pub async fn handle(
+pub async fn try_handle(
     context: &RequestContext,
     request: OffsetFetchRequest,
     version: i16,
-) -> OffsetFetchResponse {
+) -> anyhow::Result<OffsetFetchResponse> {
     if version < BATCHED {
-        return single(context, request, version).await;
+        return Ok(single(context, request, version).await);
     }
     let image = context.broker.cluster.metadata.load_full();
     let stable = request.require_stable;
-    let groups = request.groups.into_iter();
-    let groups = groups.map(|asked| batched(context, &image, asked, stable, version));
-    let groups = futures_util::future::join_all(groups).await;
-    OffsetFetchResponse::default().with_groups(groups)
+    let key = |asked: &OffsetFetchRequestGroup| asked.group_id.clone();
+    let one = |asked| batched(context, &image, asked, stable, version);
+    let codec = codec_version::<OffsetFetchResponse>(version);
+    let size = |group: &OffsetFetchResponseGroup| group.compute_size(codec);
+    let groups = describe_all(context, request.groups, key, one, size).await?;
+    Ok(OffsetFetchResponse::default().with_groups(groups))
 }
 
 async fn batched(
@@ -169,6 +175,12 @@ async fn fetch(
         let is_forbidden =
             |(name, _): &mut Asked| !context.may(Operation::Describe, Resource::Topic, name);
         forbidden.extend(named.extract_if(.., is_forbidden));
+        // An offset can have kilobytes of metadata, so a partition is answered once.
+        let mut seen = HashSet::new();
+        for (name, partitions) in named {
+            let name = name.as_str();
+            partitions.retain(|index| seen.insert((name, *index)));
+        }
     }
     let are_named = asked.topics.is_some();
     let mut topics = match context

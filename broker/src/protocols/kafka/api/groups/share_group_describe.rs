@@ -5,25 +5,27 @@ use crate::coordinator::group::{Answer, Request};
 use crate::metadata::changes::Refused;
 use crate::protocols::kafka::api::cluster::operations;
 use crate::protocols::kafka::api::context::RequestContext;
+use crate::protocols::kafka::api::entries::describe_all;
 use crate::protocols::kafka::wire::layout::{BOOL, Layout, STRINGS, Shape, shape};
 use crate::protocols::kafka::wire::text::text;
 use crate::security::{Operation, Resource};
-use futures_util::future::join_all;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::share_group_describe_response::DescribedGroup;
 use kafka_protocol::messages::{GroupId, ShareGroupDescribeRequest, ShareGroupDescribeResponse};
+use kafka_protocol::protocol::Encodable;
 use std::collections::BTreeSet;
 
 impl Layout for ShareGroupDescribeRequest {
     const LAYOUT: Shape = shape(0, &[STRINGS, BOOL]);
 }
 
-pub async fn handle(
+pub async fn try_handle(
     context: &RequestContext,
     request: ShareGroupDescribeRequest,
-    _version: i16,
-) -> ShareGroupDescribeResponse {
-    let each = request.group_ids.iter().map(async |id| {
+    version: i16,
+) -> anyhow::Result<ShareGroupDescribeResponse> {
+    let one = |id: GroupId| async move {
+        let id = &id;
         let described = describe(context, id).await;
         let group = described.unwrap_or_else(|refused| {
             DescribedGroup::default()
@@ -33,8 +35,10 @@ pub async fn handle(
         });
         let asked = request.include_authorized_operations && group.error_code == 0;
         group.with_authorized_operations(operations::if_asked(context, asked, Resource::Group, id))
-    });
-    ShareGroupDescribeResponse::default().with_groups(join_all(each).await)
+    };
+    let size = |group: &DescribedGroup| group.compute_size(version);
+    let groups = describe_all(context, request.group_ids, Clone::clone, one, size).await?;
+    Ok(ShareGroupDescribeResponse::default().with_groups(groups))
 }
 
 async fn describe(context: &RequestContext, id: &GroupId) -> Result<DescribedGroup, Refused> {

@@ -8,13 +8,14 @@ use crate::coordinator::group::{Answer, Request};
 use crate::metadata::changes::Refused;
 use crate::protocols::kafka::api::cluster::operations;
 use crate::protocols::kafka::api::context::RequestContext;
+use crate::protocols::kafka::api::entries::describe_all;
 use crate::protocols::kafka::wire::layout::{Layout, Shape};
 use crate::protocols::kafka::wire::text::text;
 use crate::security::{Operation, Resource};
-use futures_util::future::join_all;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::protocol::StrBytes;
 use std::collections::BTreeMap;
+use tidelog_proto_kafka::codec::encoded_size;
 use tidelog_proto_kafka::streams_group_describe as wire;
 use tidelog_proto_kafka::{StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
 
@@ -25,12 +26,13 @@ impl Layout for StreamsGroupDescribeRequest {
     const LAYOUT: Shape = Self::TABLE.shape;
 }
 
-pub async fn handle(
+pub async fn try_handle(
     context: &RequestContext,
     request: StreamsGroupDescribeRequest,
-    _version: i16,
-) -> StreamsGroupDescribeResponse {
-    let each = request.group_ids.iter().map(async |id| {
+    version: i16,
+) -> anyhow::Result<StreamsGroupDescribeResponse> {
+    let one = |id: StrBytes| async move {
+        let id = &id;
         let described = describe(context, id).await;
         let mut group = described.unwrap_or_else(|refused| wire::DescribedGroup {
             error_code: refused.error.code(),
@@ -44,11 +46,18 @@ pub async fn handle(
             group.topology_description_status = NOT_STORED;
         }
         group
-    });
-    StreamsGroupDescribeResponse {
-        groups: join_all(each).await,
+    };
+    let size = |group: &_| {
+        Ok(encoded_size(
+            &StreamsGroupDescribeResponse::TABLE,
+            group,
+            version,
+        )?)
+    };
+    Ok(StreamsGroupDescribeResponse {
+        groups: describe_all(context, request.group_ids, Clone::clone, one, size).await?,
         ..StreamsGroupDescribeResponse::default()
-    }
+    })
 }
 
 async fn describe(

@@ -18,11 +18,11 @@ use crate::coordinator::topic::is_internal;
 use crate::metadata::changes::{NewTopic, Refused, check_topic_name, create_topic};
 use crate::metadata::features::STREAMS_VERSION;
 use crate::protocols::kafka::api::context::RequestContext;
+use crate::protocols::kafka::api::entries::handle_all;
 use crate::protocols::kafka::api::topics::mutation_quota::charge_topic;
 use crate::protocols::kafka::wire::layout::{Layout, Shape};
 use crate::protocols::kafka::wire::text::{owned, text};
 use crate::security::{CLUSTER, Operation, Resource};
-use futures_util::future::join_all;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::protocol::StrBytes;
 use std::collections::BTreeMap;
@@ -84,8 +84,9 @@ async fn serve(
         );
         return Ok(reply);
     }
-    let made = reply.missing.iter().map(|topic| create(context, topic));
-    let failed: Vec<String> = join_all(made).await.into_iter().flatten().collect();
+    let one = |topic: InternalTopic| async move { create(context, &topic).await };
+    let made = handle_all(reply.missing.clone(), one).await;
+    let failed: Vec<String> = made.into_iter().flatten().collect();
     if failed.is_empty() {
         // The member goes on from where it is by now; what it was to be told is not forgotten.
         if !heartbeat.is_joining() {

@@ -6,6 +6,8 @@
 
 use super::fetch_encode::{FetchAnswer, PartitionAnswer, TopicAnswer};
 use super::read_rights::Clearance;
+use crate::protocols::kafka::limits::ELEMENTS_MAX;
+use crate::protocols::kafka::wire::text::text;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::TopicName;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchRequest};
@@ -22,7 +24,8 @@ const NO_SESSION: i32 = -1;
 pub const FIRST_WITH_IDS: i16 = 13;
 /// A session neither used nor created for this long may give way to another, as in Kafka.
 const EVICTABLE_AFTER: Duration = Duration::from_secs(120);
-/// Partitions of all sessions together: a bound on memory where Kafka has none.
+/// Partitions of all sessions together, by their [`Key::weight`]: a bound on memory where Kafka has
+/// none. One session has no more than one request can name.
 const PARTITIONS_MAX: usize = 1_000_000;
 
 /// A partition a client wants to read, and from where.
@@ -69,6 +72,11 @@ impl Key {
             Self(TopicName::default(), topic_id, partition)
         }
     }
+
+    /// A partition counts once more for each 128 bytes of its topic's name.
+    fn weight(&self) -> usize {
+        1 + self.0.len() / 128
+    }
 }
 
 /// A partition as the client was last told of it.
@@ -101,6 +109,8 @@ struct Session {
     order: BTreeMap<u64, Cached>,
     places: HashMap<Key, u64>,
     next_place: u64,
+    /// Of all its partitions.
+    weight: usize,
     /// Of whoever was found to be allowed to read all partitions that it has.
     clearance: Option<Clearance>,
 }
@@ -113,16 +123,27 @@ impl Session {
             order: BTreeMap::new(),
             places: HashMap::new(),
             next_place: 0,
+            weight: 0,
             clearance: None,
         }
     }
 
-    fn put(&mut self, asked: Asked) {
-        let key = asked.key();
-        if let Some(cached) = self.places.get(&key).and_then(|p| self.order.get_mut(p)) {
+    /// A name in a request is a slice of its frame, and would keep all of that in memory. So the
+    /// session stores a copy, which adjacent partitions of a topic share.
+    fn put(&mut self, mut asked: Asked) {
+        let place = self.places.get(&asked.key());
+        if let Some(cached) = place.and_then(|p| self.order.get_mut(p)) {
+            asked.topic = std::mem::take(&mut cached.asked.topic);
             cached.asked = asked;
             return;
         }
+        let last = self.order.last_key_value().map(|(_, c)| &c.asked.topic);
+        asked.topic = match last.filter(|last| **last == asked.topic) {
+            Some(last) => last.clone(),
+            None => TopicName(text(asked.topic.as_str())),
+        };
+        let key = asked.key();
+        self.weight += key.weight();
         let cached = Cached {
             asked,
             high_watermark: -1,
@@ -141,6 +162,7 @@ impl Session {
     fn forget(&mut self, key: &Key) {
         if let Some(place) = self.places.remove(key) {
             self.order.remove(&place);
+            self.weight -= key.weight();
         }
     }
 
@@ -276,10 +298,10 @@ impl FetchSessions {
                 session.forget(&Key::new(&topic.topic, topic.topic_id, *partition));
             }
         }
-        let before = std::mem::replace(&mut slot.partitions, session.order.len());
+        let before = std::mem::replace(&mut slot.partitions, session.weight);
         slot.used = now;
-        cache.partitions = cache.partitions + session.order.len() - before;
-        if cache.partitions > PARTITIONS_MAX {
+        cache.partitions = cache.partitions + session.weight - before;
+        if cache.partitions > PARTITIONS_MAX || session.order.len() > ELEMENTS_MAX {
             cache.remove(id);
             return Err(ResponseError::FetchSessionIdNotFound);
         }
@@ -376,7 +398,7 @@ impl Cache {
 
     /// The new session's id; 0 when there is no room for it.
     fn add(&mut self, session: Session, slots: usize, now: Instant) -> i32 {
-        let partitions = session.order.len();
+        let partitions = session.weight;
         let fits = self.partitions + partitions <= PARTITIONS_MAX;
         if !fits || slots == 0 || (self.by_id.len() >= slots && !self.evict(partitions, now)) {
             return 0;

@@ -2,13 +2,14 @@
 
 use crate::partitions::find::{find_led, find_topic};
 use crate::protocols::kafka::api::context::RequestContext;
+use crate::protocols::kafka::api::entries::handle_all;
 use crate::protocols::kafka::api::repeated::take_repeated;
 use crate::protocols::kafka::wire::layout::{
     INT8, INT32, INT64, Layout, STRING, Shape, shape, structs,
 };
 use crate::security::{Operation, Resource};
-use futures_util::future::join_all;
 use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::TopicName;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest};
 use kafka_protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsResponse, ListOffsetsTopicResponse,
@@ -16,6 +17,7 @@ use kafka_protocol::messages::list_offsets_response::{
 use std::sync::Arc;
 use tidelog_replication::host::Host;
 use tidelog_storage::log::PartitionLog;
+use tokio::sync::Semaphore;
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
@@ -34,6 +36,8 @@ const SPECIAL: [(i64, i16); 6] = [
 ];
 const FIRST_WITH_LEADER_EPOCH: i16 = 4;
 const READ_COMMITTED: i8 = 1;
+/// Searches by timestamp that one request runs concurrently. Each takes a thread.
+const SEARCHES_MAX: usize = 8;
 
 impl Layout for ListOffsetsRequest {
     const LAYOUT: Shape = shape(
@@ -52,37 +56,44 @@ pub async fn handle(
     request: ListOffsetsRequest,
     version: i16,
 ) -> ListOffsetsResponse {
-    // All at once: a leader at rest has to ask its followers, and one that is cut off waits for
+    let mut topics = Vec::with_capacity(request.topics.len());
+    // Partitions to look up, each with the position of its topic in the response.
+    let mut lookups = Vec::new();
+    let mut refused = Vec::new();
+    for (position, mut asked) in request.topics.into_iter().enumerate() {
+        let (error, partitions) =
+            match context.may(Operation::Describe, Resource::Topic, &asked.name) {
+                true => {
+                    let repeated = take_repeated(&mut asked.partitions, |p| p.partition_index);
+                    let single = asked.partitions.into_iter();
+                    lookups
+                        .extend(single.map(|partition| (position, asked.name.clone(), partition)));
+                    (ResponseError::InvalidRequest, repeated)
+                }
+                false => (ResponseError::TopicAuthorizationFailed, asked.partitions),
+            };
+        refused.extend(
+            partitions
+                .iter()
+                .map(|p| (position, failed(p.partition_index, error))),
+        );
+        topics.push(ListOffsetsTopicResponse::default().with_name(asked.name));
+    }
+    // Concurrently: an idle leader has to ask its followers, and one that is cut off waits for
     // them.
-    let topics = request.topics.into_iter().map(async |mut asked| {
-        if !context.may(Operation::Describe, Resource::Topic, &asked.name) {
-            let denied = ResponseError::TopicAuthorizationFailed;
-            let partitions = asked.partitions.iter();
-            let partitions = partitions.map(|p| failed(p.partition_index, denied));
-            let partitions = partitions.collect();
-            return ListOffsetsTopicResponse::default()
-                .with_name(asked.name)
-                .with_partitions(partitions);
+    let (isolation, searches) = (request.isolation_level, &Semaphore::new(SEARCHES_MAX));
+    let one = |(position, name, asked): (usize, TopicName, ListOffsetsPartition)| async move {
+        let found = find(context, searches, &name, &asked, isolation, version).await;
+        let mut answer = found.unwrap_or_else(|error| failed(asked.partition_index, error));
+        if version < FIRST_WITH_LEADER_EPOCH {
+            answer.leader_epoch = -1;
         }
-        let repeated = take_repeated(&mut asked.partitions, |p| p.partition_index);
-        let found = asked.partitions.iter().map(async |partition| {
-            let (name, isolation) = (&asked.name, request.isolation_level);
-            let found = find(context, name, partition, isolation, version).await;
-            let index = partition.partition_index;
-            let mut answer = found.unwrap_or_else(|error| failed(index, error));
-            if version < FIRST_WITH_LEADER_EPOCH {
-                answer.leader_epoch = -1;
-            }
-            answer
-        });
-        let mut partitions = join_all(found).await;
-        let repeated = repeated.iter().map(|p| p.partition_index);
-        partitions.extend(repeated.map(|index| failed(index, ResponseError::InvalidRequest)));
-        ListOffsetsTopicResponse::default()
-            .with_name(asked.name)
-            .with_partitions(partitions)
-    });
-    ListOffsetsResponse::default().with_topics(join_all(topics).await)
+        (position, answer)
+    };
+    for (position, answer) in handle_all(lookups, one).await.into_iter().chain(refused) {
+        topics[position].partitions.push(answer);
+    }
+    ListOffsetsResponse::default().with_topics(topics)
 }
 
 fn failed(index: i32, error: ResponseError) -> ListOffsetsPartitionResponse {
@@ -96,6 +107,7 @@ fn failed(index: i32, error: ResponseError) -> ListOffsetsPartitionResponse {
 
 async fn find(
     context: &RequestContext,
+    searches: &Semaphore,
     name: &str,
     asked: &ListOffsetsPartition,
     isolation_level: i8,
@@ -139,6 +151,7 @@ async fn find(
         at => {
             let end = readable_end(&log, isolation_level);
             let at = (at != MAX_TIMESTAMP).then_some(at);
+            let _search = searches.acquire().await;
             by_time(context.broker.cluster.node.host(), log, at)
                 .await?
                 .filter(|(_, offset, _)| *offset < end)

@@ -2,9 +2,11 @@
 //!
 //! A client sends its user's password salted, from which the broker makes what it keeps.
 
+use crate::cluster::Cluster;
+use crate::metadata::access::tokens::AlterTokens;
 use crate::metadata::access::users::{AlterUsers, CredentialRecord, ScramHash};
 use crate::metadata::changes::{Refused, propose};
-use crate::metadata::command::{Command, Refusal};
+use crate::metadata::command::{Command, Refusal, Reply};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::repeated::take_repeated;
 use crate::protocols::kafka::wire::layout::{
@@ -22,6 +24,10 @@ use kafka_protocol::messages::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
 };
 use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// Every client that names a user is sent its salt before it has authenticated.
+const SALT_BYTES_MAX: usize = 1024;
 
 impl Layout for AlterUserScramCredentialsRequest {
     const LAYOUT: Shape = shape(
@@ -96,6 +102,9 @@ fn to_set(upsertion: &ScramCredentialUpsertion) -> Result<CredentialRecord, Refu
     if salted.len() != credential::hash_bytes(hash) {
         return Err(unacceptable("The salted password is not of this mechanism"));
     }
+    if upsertion.salt.len() > SALT_BYTES_MAX {
+        return Err(unacceptable("The salt is too long"));
+    }
     let salt = upsertion.salt.to_vec();
     Ok(CredentialRecord {
         user: upsertion.name.to_string(),
@@ -150,7 +159,15 @@ async fn apply(
         changes: records.collect(),
         first: false,
     };
-    let reply = match propose(&context.broker.cluster, Command::AlterUsers(command)).await {
+    // In a task of its own: a user that removes itself loses the connection of this request.
+    let altered = tokio::spawn(alter(context.broker.cluster.clone(), command)).await;
+    let failed = |_| {
+        Refused::new(
+            ResponseError::UnknownServerError,
+            "The change was interrupted.",
+        )
+    };
+    let reply = match altered.map_err(failed).flatten() {
         Ok(reply) => reply,
         Err(refused) => return all_refused(users(&changes), &refused),
     };
@@ -161,6 +178,38 @@ async fn apply(
     let each = changes.iter().zip(outcomes);
     each.map(|(change, refused)| result(&change.user, refused.as_ref()))
         .collect()
+}
+
+/// Commits the changes, then removes the delegation tokens of the users that they removed. A token
+/// would let a removed user connect again.
+async fn alter(cluster: Arc<Cluster>, command: AlterUsers) -> Result<Reply, Refused> {
+    let names: Vec<String> = command.changes.iter().map(|c| c.user.clone()).collect();
+    let reply = propose(&cluster, Command::AlterUsers(command)).await?;
+    let image = cluster.metadata.load_full();
+    let each = names.iter().zip(&reply.outcomes);
+    let changed = each.filter(|(_, outcome)| outcome.refusal() == Refusal::None);
+    let changed = changed.map(|(name, _)| name);
+    let removed: BTreeSet<&String> = changed
+        .filter(|name| !image.access.users.contains_key(*name))
+        .collect();
+    let tokens = image.access.tokens.values();
+    let tokens = tokens.filter(|token| removed.contains(&token.owner));
+    let command = AlterTokens {
+        remove: tokens.map(|token| token.id.clone()).collect(),
+        ..AlterTokens::default()
+    };
+    if !command.remove.is_empty()
+        && let Err(refused) = propose(&cluster, Command::AlterTokens(command)).await
+    {
+        // Not a retriable error: a retry would find no user, and leave the tokens.
+        let message = format!(
+            "The credentials were changed, but the delegation tokens of removed users may still be \
+             valid; expire them. {}",
+            refused.message
+        );
+        return Err(Refused::new(ResponseError::UnknownServerError, message));
+    }
+    Ok(reply)
 }
 
 fn users(changes: &[Change]) -> impl Iterator<Item = &str> {

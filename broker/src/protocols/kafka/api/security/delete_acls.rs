@@ -4,6 +4,7 @@ use super::acls::{ACL, check_enabled, filter, pattern_type, permission_type};
 use crate::metadata::access::rules;
 use crate::metadata::changes::{CATCH_UP_LIMIT, Refused};
 use crate::protocols::kafka::api::context::RequestContext;
+use crate::protocols::kafka::api::entries::ResponseSize;
 use crate::protocols::kafka::wire::layout::{Layout, Shape, shape, structs};
 use crate::protocols::kafka::wire::text::text;
 use crate::security::{Operation, Rule};
@@ -55,8 +56,18 @@ async fn delete(
         Refused::new(ResponseError::NotController, message)
     })?;
     let known = cluster.metadata.load().access.rules.clone();
-    let found = asked.iter().map(|asked| Ok(filter(asked)?.among(&known)));
-    let found: Vec<Result<Vec<Arc<Rule>>, Refused>> = found.collect();
+    // Each filter's matches are listed, so overlapping filters multiply the response.
+    let mut size = ResponseSize::new(context);
+    let mut found: Vec<Result<Vec<Arc<Rule>>, Refused>> = Vec::with_capacity(asked.len());
+    for asked in asked {
+        let matches = filter(asked).map(|filter| filter.among(&known));
+        let bytes = matches.iter().flatten().map(|rule| encoded_size(rule));
+        size.add(bytes.sum()).map_err(|_| {
+            let message = "The filters match too many ACLs for one request.";
+            Refused::new(ResponseError::InvalidRequest, message)
+        })?;
+        found.push(matches);
+    }
     let all = found.iter().flatten().flatten().cloned();
     let removed = rules::remove(cluster, all.collect()).await;
     let each = found.into_iter().map(|found| {
@@ -66,6 +77,11 @@ async fn delete(
         Ok(own.collect())
     });
     Ok(each.collect())
+}
+
+/// An upper bound of what [`matching`] takes in the response.
+fn encoded_size(rule: &Rule) -> usize {
+    16 + rule.pattern.name().len() + rule.principal.len() + rule.host.len()
 }
 
 fn matching((rule, removed): (Arc<Rule>, Result<(), Refused>)) -> DeleteAclsMatchingAcl {

@@ -12,6 +12,7 @@ use kafka_protocol::messages::describe_delegation_token_response::{
     DescribedDelegationToken, DescribedDelegationTokenRenewer,
 };
 use kafka_protocol::messages::{DescribeDelegationTokenRequest, DescribeDelegationTokenResponse};
+use std::collections::HashSet;
 
 impl Layout for DescribeDelegationTokenRequest {
     const LAYOUT: Shape = shape(2, &[structs(&[STRING, STRING])]);
@@ -28,9 +29,9 @@ pub async fn handle(
         Err(error) => return response.with_error_code(error.code()),
     };
     let image = context.broker.cluster.metadata.load();
-    let owners = request.owners.as_deref();
+    let owners = request.owners.as_deref().map(user_names);
     let tokens = image.access.tokens.values();
-    let asked = tokens.filter(|token| is_asked(token, owners));
+    let asked = tokens.filter(|token| is_asked(token, owners.as_ref()));
     let seen = asked.filter(|token| sees(context, token));
     response.with_tokens(
         seen.map(|token| described(version, secret, token))
@@ -38,22 +39,25 @@ pub async fn handle(
     )
 }
 
-/// Whether a token is one of these owners', or of anybody where none are given.
-fn is_asked(token: &TokenRecord, owners: Option<&[DescribeDelegationTokenOwner]>) -> bool {
-    owners.is_none_or(|owners| {
-        let mut users = owners.iter().filter(|o| &*o.principal_type == USER);
-        users.any(|owner| concerns(token, &owner.principal_name))
-    })
+fn user_names(owners: &[DescribeDelegationTokenOwner]) -> HashSet<&str> {
+    let users = owners.iter().filter(|o| &*o.principal_type == USER);
+    users.map(|owner| owner.principal_name.as_str()).collect()
 }
 
-/// Whether somebody owns a token, has made it or may renew it.
-fn concerns(token: &TokenRecord, user: &str) -> bool {
-    token.owner == user || token.requester == user || token.renewers.iter().any(|r| r == user)
+/// Whether a token is one of these owners', or of anybody where none are given.
+fn is_asked(token: &TokenRecord, owners: Option<&HashSet<&str>>) -> bool {
+    owners.is_none_or(|owners| users(token).any(|user| owners.contains(user)))
+}
+
+/// The owner of a token, its requester and its renewers.
+fn users(token: &TokenRecord) -> impl Iterator<Item = &str> {
+    let all = [&token.owner, &token.requester].into_iter();
+    all.chain(&token.renewers).map(String::as_str)
 }
 
 fn sees(context: &RequestContext, token: &TokenRecord) -> bool {
     let owner = || format!("{USER}:{}", token.owner);
-    concerns(token, context.session.principal.name())
+    users(token).any(|user| user == context.session.principal.name())
         || context.sees(Operation::Describe, Resource::DelegationToken, &token.id)
         || context.sees(Operation::DescribeTokens, Resource::User, &owner())
 }
@@ -92,10 +96,11 @@ mod tests {
         let of = |kind: &str, name: &str| {
             let owner = DescribeDelegationTokenOwner::default();
             let owner = owner.with_principal_type(text(kind));
-            is_asked(&token, Some(&[owner.with_principal_name(text(name))]))
+            let owners = [owner.with_principal_name(text(name))];
+            is_asked(&token, Some(&user_names(&owners)))
         };
         assert!(of(USER, "ann") && of(USER, "bob") && of(USER, "eve"));
         assert!(!of(USER, "joe") && !of("Group", "ann"));
-        assert!(is_asked(&token, None) && !is_asked(&token, Some(&[])));
+        assert!(is_asked(&token, None) && !is_asked(&token, Some(&HashSet::new())));
     }
 }

@@ -22,7 +22,8 @@ pub async fn handle(
         let response = SaslAuthenticateResponse::default().with_error_code(error.code());
         response.with_error_message(Some(text(message)))
     };
-    match hear(&context.broker, &context.session, &request.auth_bytes).await {
+    let (session, connection) = (&context.session, &context.connection);
+    match hear(&context.broker, session, connection, &request.auth_bytes).await {
         Heard::Answer(answer) => response.with_auth_bytes(answer.into()),
         Heard::LoggedIn(answer, lasts) => {
             let lasts_ms = lasts.as_ref().map_or(0, Duration::as_millis);

@@ -11,6 +11,7 @@ use crate::metadata::changes::{
 };
 use crate::metadata::placement::Ahead;
 use crate::protocols::kafka::api::context::RequestContext;
+use crate::protocols::kafka::api::entries::ResponseSize;
 use crate::protocols::kafka::api::repeated::take_repeated;
 use crate::protocols::kafka::wire::layout::{
     BOOL, INT16, INT32, INT32S, Layout, STRING, Shape, shape, structs,
@@ -23,6 +24,7 @@ use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreateTopi
 use kafka_protocol::messages::create_topics_response::{
     CreatableTopicConfigs, CreatableTopicResult, CreateTopicsResponse,
 };
+use kafka_protocol::protocol::Encodable;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidelog_replication::BrokerId;
@@ -70,7 +72,14 @@ pub async fn handle(
     let mut results = Vec::with_capacity(request.topics.len() + repeated.len());
     let mut created = Vec::new();
     let deadline = Instant::now() + limit;
+    // Topics that were created have to be reported, so a full response refuses only the rest.
+    let mut size = ResponseSize::new(context);
+    let mut full: Option<Refused> = None;
     for some in request.topics.chunks(AT_ONCE) {
+        if let Some(full) = &full {
+            results.extend(some.iter().map(|asked| refuse(asked, full.clone())));
+            continue;
+        }
         let ahead = Ahead::default();
         let each = some.iter().map(|asked| {
             let how = (request.validate_only, version);
@@ -80,6 +89,14 @@ pub async fn handle(
             results.push(match result {
                 Ok((result, topic)) => {
                     created.extend(topic);
+                    // Twice its size, which leaves half of the response for refusals.
+                    if size
+                        .add(2 * result.compute_size(version).unwrap_or(0))
+                        .is_err()
+                    {
+                        let message = "Too many topics in one request.";
+                        full = Some(Refused::new(ResponseError::PolicyViolation, message));
+                    }
                     result
                 }
                 Err(refused) => refuse(asked, refused),

@@ -5,13 +5,13 @@ use crate::coordinator::topic::is_internal;
 use crate::metadata::changes::{Refused, delete_topic, judged_by_current};
 use crate::metadata::image::Topic;
 use crate::protocols::kafka::api::context::RequestContext;
+use crate::protocols::kafka::api::entries::handle_all;
 use crate::protocols::kafka::api::repeated::take_repeated;
 use crate::protocols::kafka::wire::layout::{
     INT32, Layout, STRING, STRINGS, Shape, UUID, shape, structs,
 };
 use crate::protocols::kafka::wire::text::text;
 use crate::security::{CLUSTER, Operation, Resource};
-use futures_util::future::join_all;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
@@ -54,8 +54,8 @@ pub async fn handle(
             .with_error_message(Some(text(refused.message)))
     };
     let repeated = take_repeated(&mut asked, Clone::clone);
-    // All at once: without a controller each of them waits for one.
-    let each = asked.into_iter().map(async |(name, id)| {
+    // Concurrently: without a controller each of them waits for one.
+    let one = |(name, id): (Option<TopicName>, Uuid)| async move {
         let deleted = judged_by_current(&context.broker.cluster, || {
             delete(context, (name.as_ref(), id), version)
         });
@@ -65,8 +65,8 @@ pub async fn handle(
                 .with_topic_id(topic.id),
             Err(refused) => refuse(name.or_else(|| name_of(context, id)), id, refused),
         }
-    });
-    let mut responses = join_all(each).await;
+    };
+    let mut responses = handle_all(asked, one).await;
     responses.extend(repeated.into_iter().map(|(name, id)| {
         let twice = Refused::new(ResponseError::InvalidRequest, "Duplicate topic.");
         refuse(name, id, twice)

@@ -12,6 +12,7 @@ use kafka_protocol::messages::list_partition_reassignments_response::{
 use kafka_protocol::messages::{
     BrokerId, ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, TopicName,
 };
+use std::collections::HashSet;
 
 impl Layout for ListPartitionReassignmentsRequest {
     const LAYOUT: Shape = shape(0, &[INT32, structs(&[STRING, INT32S])]);
@@ -27,13 +28,14 @@ pub async fn handle(
     }
     let image = context.broker.cluster.metadata.load_full();
     let mut topics = Vec::new();
-    for topic in image.topics.values() {
-        let asked = request.topics.as_ref().map(|asked| {
-            let of_topic = asked.iter().filter(|t| *t.name == *topic.name);
-            of_topic
-                .flat_map(|t| t.partition_indexes.iter().copied())
-                .collect::<Vec<i32>>()
+    let asked = request.topics.as_ref().map(|topics| {
+        let each = topics.iter().flat_map(|topic| {
+            let indexes = topic.partition_indexes.iter();
+            indexes.map(|index| (topic.name.as_str(), *index))
         });
+        each.collect::<HashSet<_>>()
+    });
+    for topic in image.topics.values() {
         let ongoing: Vec<_> = topic
             .partitions
             .iter()
@@ -41,7 +43,9 @@ pub async fn handle(
             .map(|(index, partition)| (index as i32, partition))
             .filter(|(index, partition)| {
                 partition.reassignment.is_some()
-                    && asked.as_ref().is_none_or(|asked| asked.contains(index))
+                    && asked
+                        .as_ref()
+                        .is_none_or(|asked| asked.contains(&(&*topic.name, *index)))
             })
             .map(|(index, partition)| describe(index, partition))
             .collect();

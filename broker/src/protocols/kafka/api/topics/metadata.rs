@@ -27,6 +27,8 @@ const FIRST_WITHOUT_LISTENERS: i16 = 6;
 
 /// How long an on-demand creation waits for leaders; the client asks again anyway.
 const CREATE_WAIT: Duration = Duration::from_secs(3);
+/// Topics that one request creates on demand. The next request creates more.
+const CREATIONS_MAX: usize = 1_000;
 
 impl Layout for MetadataRequest {
     const LAYOUT: Shape = shape(
@@ -55,9 +57,10 @@ pub async fn handle(
         if version < FIRST_BY_ID && asked.iter().any(|a| name_asked(a).is_none()) {
             return refuse(asked);
         }
-        // A topic is described once, however often it is named.
+        // A topic is described once, however often it is named. Names that come with an id do
+        // not count, except that the response repeats whether there was one.
         let mut seen = HashSet::new();
-        asked.retain(|a| seen.insert((a.topic_id, a.name.clone())));
+        asked.retain(|a| seen.insert((a.topic_id, name_asked(a).cloned(), a.name.is_some())));
     }
     let named = asked.iter().flatten().filter_map(name_asked);
     let hidden = named.filter(|name| !context.may(Operation::Describe, Resource::Topic, name));
@@ -146,6 +149,7 @@ async fn create_missing(
     if !cluster.config.fixed.auto_create_topics_enable {
         return;
     }
+    let mut creations = 0;
     for name in asked.iter().filter_map(name_asked) {
         if denied.contains(name) || cluster.metadata.load().topic(name).is_some() {
             continue;
@@ -154,9 +158,10 @@ async fn create_missing(
             denied.insert(name.clone());
             continue;
         }
-        if check_topic_name(name).is_err() {
+        if creations == CREATIONS_MAX || check_topic_name(name).is_err() {
             continue;
         }
+        creations += 1;
         let new = NewTopic {
             name: name.to_string(),
             ..NewTopic::default()

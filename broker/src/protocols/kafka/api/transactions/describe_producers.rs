@@ -7,6 +7,7 @@
 use crate::metadata::changes::{Refused, check_topic_name};
 use crate::partitions::find::{find_partition, find_topic};
 use crate::protocols::kafka::api::context::RequestContext;
+use crate::protocols::kafka::api::entries::ResponseSize;
 use crate::protocols::kafka::wire::layout::{INT32S, Layout, STRING, Shape, shape, structs};
 use crate::protocols::kafka::wire::text::text;
 use crate::security::{Operation, Resource};
@@ -15,17 +16,19 @@ use kafka_protocol::messages::describe_producers_response::{
     PartitionResponse, ProducerState, TopicResponse,
 };
 use kafka_protocol::messages::{DescribeProducersRequest, DescribeProducersResponse, ProducerId};
+use kafka_protocol::protocol::Encodable;
 use tidelog_storage::log::ProducerInfo;
 
 impl Layout for DescribeProducersRequest {
     const LAYOUT: Shape = shape(0, &[structs(&[STRING, INT32S])]);
 }
 
-pub async fn handle(
+pub async fn try_handle(
     context: &RequestContext,
     request: DescribeProducersRequest,
-    _version: i16,
-) -> DescribeProducersResponse {
+    version: i16,
+) -> anyhow::Result<DescribeProducersResponse> {
+    let mut size = ResponseSize::new(context);
     let topics = request.topics.into_iter().map(|topic| {
         let right = check_topic_name(&topic.name)
             .and_then(|()| context.demand(Operation::Read, Resource::Topic, &topic.name));
@@ -35,20 +38,23 @@ pub async fn handle(
                 let found = producers(context, &topic.name, *index);
                 found.map_err(|error| Refused::new(error, error.to_string()))
             });
-            match found {
+            let partition = match found {
                 Ok(producers) => partition
                     .with_active_producers(producers.into_iter().map(producer_state).collect()),
                 Err(refused) => partition
                     .with_error_code(refused.error.code())
                     .with_error_message(Some(text(refused.message))),
-            }
+            };
+            size.add(partition.compute_size(version)?)?;
+            Ok(partition)
         });
-        let partitions = partitions.collect();
-        TopicResponse::default()
+        let partitions = partitions.collect::<anyhow::Result<_>>()?;
+        Ok(TopicResponse::default()
             .with_name(topic.name.clone())
-            .with_partitions(partitions)
+            .with_partitions(partitions))
     });
-    DescribeProducersResponse::default().with_topics(topics.collect())
+    let topics = topics.collect::<anyhow::Result<_>>()?;
+    Ok(DescribeProducersResponse::default().with_topics(topics))
 }
 
 fn producers(

@@ -3,6 +3,7 @@
 use crate::broker::Broker;
 use crate::coordinator::transaction::{Answer, Described, Request};
 use crate::protocols::kafka::api::context::RequestContext;
+use crate::protocols::kafka::api::entries::ResponseSize;
 use crate::protocols::kafka::wire::layout::{Layout, STRINGS, Shape, shape};
 use crate::protocols::kafka::wire::text::text;
 use crate::security::{Operation, Resource};
@@ -12,31 +13,35 @@ use kafka_protocol::messages::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, ProducerId, TopicName,
     TransactionalId,
 };
+use kafka_protocol::protocol::Encodable;
 use std::collections::BTreeMap;
 
 impl Layout for DescribeTransactionsRequest {
     const LAYOUT: Shape = shape(0, &[STRINGS]);
 }
 
-pub async fn handle(
+pub async fn try_handle(
     context: &RequestContext,
     request: DescribeTransactionsRequest,
-    _version: i16,
-) -> DescribeTransactionsResponse {
+    version: i16,
+) -> anyhow::Result<DescribeTransactionsResponse> {
+    let mut size = ResponseSize::new(context);
     let mut states = Vec::with_capacity(request.transactional_ids.len());
     for id in request.transactional_ids {
         let described = match context.may(Operation::Describe, Resource::TransactionalId, &id) {
             true => describe(&context.broker, &id).await,
             false => Err(ResponseError::TransactionalIdAuthorizationFailed),
         };
-        states.push(match described {
+        let state = match described {
             Ok(described) => state(context, id, described),
             Err(error) => TransactionState::default()
                 .with_transactional_id(id)
                 .with_error_code(error.code()),
-        });
+        };
+        size.add(state.compute_size(version)?)?;
+        states.push(state);
     }
-    DescribeTransactionsResponse::default().with_transaction_states(states)
+    Ok(DescribeTransactionsResponse::default().with_transaction_states(states))
 }
 
 async fn describe(broker: &Broker, id: &str) -> Result<Described, ResponseError> {

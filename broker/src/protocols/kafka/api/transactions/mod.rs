@@ -22,7 +22,7 @@ apis! {
     EndTxnRequest, 5, end_txn, [Write TransactionalId];
     WriteTxnMarkersRequest, 2, write_txn_markers, [Alter Cluster, ClusterAction Cluster];
     TxnOffsetCommitRequest, 6, txn_offset_commit, [Write TransactionalId, Read Group, Read Topic];
-    DescribeProducersRequest, 0, describe_producers, [Read Topic];
-    DescribeTransactionsRequest, 0, describe_transactions, [Describe TransactionalId, Describe Topic];
+    DescribeProducersRequest, 0, describe_producers::try_handle, [Read Topic];
+    DescribeTransactionsRequest, 0, describe_transactions::try_handle, [Describe TransactionalId, Describe Topic];
     ListTransactionsRequest, 2, list_transactions, [Describe TransactionalId];
 }

@@ -336,3 +336,25 @@ fn who_may_read_all_of_a_session_may_until_it_grows() {
     let (_, known) = fetch(&request(id, 3, &[]), false);
     assert_eq!(known, Some(clearance.clone()));
 }
+
+#[test]
+fn a_session_does_not_keep_the_frame_of_a_request_in_memory() {
+    let frame = Bytes::from(vec![b'x'; 1000]);
+    let mut session = Session::new(false);
+    for _ in 0..2 {
+        let topic = TopicName(frame.slice(..5).try_into().expect("text"));
+        let asked = Asked::new(&topic, Uuid::nil(), &FetchPartition::default());
+        session.put(asked.clone());
+        session.answered(asked.key(), &at(0, 1, true));
+    }
+    assert!(frame.is_unique());
+}
+
+#[test]
+fn long_names_count_against_the_limit_of_all_sessions() {
+    let (sessions, long) = (FetchSessions::new(10), "x".repeat(32_000));
+    let partitions: Vec<_> = (0..5_000).map(|index| (&*long, index, 0)).collect();
+    let mut session = Session::new(false);
+    asked(&request(0, 0, &partitions)).for_each(|asked| session.put(asked));
+    assert_eq!(sessions.cache.lock().add(session, 10, Instant::now()), 0);
+}

@@ -1,0 +1,63 @@
+//! The memory that all requests and responses of a broker share.
+//!
+//! A request takes from the pools in the order of the fields of [`RequestMemory`], so it never
+//! waits for an earlier pool while it holds a later one.
+
+mod pool;
+
+pub use pool::{Lease, Pool, Reserve, SMALL_BYTES_MAX, UNCHARGED_BYTES};
+
+use super::limits::Exceeded;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+const LOGIN_BYTES: usize = 16 << 20;
+const PROCESSING_BYTES: usize = 128 << 20;
+const RESPONSE_BYTES: usize = 384 << 20;
+
+/// The pools of one broker.
+pub struct RequestMemory {
+    /// Messages of clients that have not authenticated yet.
+    pub logins: Pool,
+    /// Requests as they arrive: `queued.max.request.bytes`.
+    pub frames: Pool,
+    /// An estimate of what decoding and handling requests takes.
+    pub processing: Pool,
+    /// Large responses, in bytes. Nothing waits for it: a response is allocated before it is
+    /// measured, so waiting would not save memory.
+    responses: Arc<Semaphore>,
+    refused_response: AtomicBool,
+}
+
+impl RequestMemory {
+    pub fn new(queued_max_request_bytes: usize) -> RequestMemory {
+        RequestMemory {
+            logins: Pool::new(LOGIN_BYTES),
+            frames: Pool::new(queued_max_request_bytes),
+            processing: Pool::new(PROCESSING_BYTES),
+            responses: Arc::new(Semaphore::new(RESPONSE_BYTES)),
+            refused_response: AtomicBool::new(false),
+        }
+    }
+
+    /// Charges `bytes` of a response until the permit is dropped.
+    ///
+    /// # Errors
+    /// When that much is not free.
+    pub fn for_response(&self, bytes: usize) -> Result<OwnedSemaphorePermit, Exceeded> {
+        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
+        let taken = self.responses.clone().try_acquire_many_owned(bytes);
+        taken.map_err(|_| {
+            self.refused_response.store(true, Ordering::Relaxed);
+            Exceeded::ResponseMemory
+        })
+    }
+
+    /// Whether a request is waiting for memory, or a response was refused since the last call.
+    pub fn take_pressure(&self) -> bool {
+        self.refused_response.swap(false, Ordering::Relaxed)
+            || self.frames.has_waiters()
+            || self.processing.has_waiters()
+    }
+}
