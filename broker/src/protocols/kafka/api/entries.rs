@@ -42,6 +42,9 @@ impl ResponseSize<'_> {
 
 /// The results of `handle` for all entries, in order.
 pub async fn handle_all<T, F: Future>(entries: Vec<T>, handle: impl Fn(T) -> F) -> Vec<F::Output> {
+    if entries.len() <= CONCURRENT_MAX {
+        return join_all(entries.into_iter().map(handle)).await;
+    }
     let mut results = Vec::with_capacity(entries.len());
     let mut entries = entries.into_iter();
     while entries.len() > 0 {

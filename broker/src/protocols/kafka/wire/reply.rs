@@ -27,11 +27,14 @@ impl Head {
         self,
         message: &M,
     ) -> anyhow::Result<Reply> {
-        let mut buffer = start::<M>(self)?;
-        message.encode(&mut buffer, codec_version::<M>(self.version))?;
-        if buffer.len() > RESPONSE_BYTES_MAX {
+        let version = codec_version::<M>(self.version);
+        let bytes = message.compute_size(version)?;
+        if bytes > RESPONSE_BYTES_MAX {
             return Err(Exceeded::Response.into());
         }
+        let mut buffer = start::<M>(self)?;
+        buffer.reserve(bytes);
+        message.encode(&mut buffer, version)?;
         Ok(finish(buffer, Vec::new()))
     }
 }

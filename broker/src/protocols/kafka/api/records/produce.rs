@@ -8,6 +8,7 @@ use crate::metadata::changes::Refused;
 use crate::partitions::find::{PartitionError, find_topic};
 use crate::partitions::produce::{Appending, ProduceError, Producing, WrongRecord};
 use crate::protocols::kafka::api::context::RequestContext;
+use crate::protocols::kafka::api::entries::{CONCURRENT_MAX, handle_all};
 use crate::protocols::kafka::api::topics::view::View;
 use crate::protocols::kafka::wire::layout::{
     BYTES, INT16, INT32, Layout, STRING, Shape, UUID, shape, structs,
@@ -15,7 +16,7 @@ use crate::protocols::kafka::wire::layout::{
 use crate::protocols::kafka::wire::reply::{Answer, Head};
 use crate::protocols::kafka::wire::text::text;
 use crate::security::{Operation, Resource};
-use futures_util::future::{join_all, try_join_all};
+use futures_util::future::try_join_all;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::produce_request::ProduceRequest;
 use kafka_protocol::messages::produce_response::{
@@ -56,9 +57,11 @@ impl Layout for ProduceRequest {
 }
 
 /// Why a partition's records were refused, in Kafka's words.
+#[derive(Clone)]
 struct Refusal {
     error: ResponseError,
-    message: Option<String>,
+    /// Shared by all partitions of a refused topic.
+    message: Option<StrBytes>,
     /// Those that are to blame, where it is not the whole batch.
     records: Vec<BatchIndexAndErrorMessage>,
 }
@@ -76,7 +79,7 @@ impl From<ResponseError> for Refusal {
 impl From<Refused> for Refusal {
     fn from(refused: Refused) -> Self {
         Refusal {
-            message: Some(refused.message),
+            message: Some(text(refused.message)),
             ..Refusal::from(refused.error)
         }
     }
@@ -143,10 +146,11 @@ fn propose(
         let topic = find_topic(&image, &data.name, id);
         let refused = all_refused.clone();
         let refused = refused.or_else(|| check_topic(context, &data.name, &topic).err());
+        let refused = refused.map(Refusal::from);
         let with_config = topic.as_ref().map(|topic| (topic, settings.topic(topic)));
         let partitions = data.partition_data.into_iter().map(|partition| {
             let outcome = match (&refused, &with_config) {
-                (Some(refused), _) => Err(refused.clone().into()),
+                (Some(refused), _) => Err(refused.clone()),
                 _ if !has_valid_acks => Err(ResponseError::InvalidRequiredAcks.into()),
                 (None, Ok((topic, config))) => producing
                     .append(topic, config, partition.index, partition.records)
@@ -220,7 +224,7 @@ async fn unanswered(topics: Vec<ProposedTopic>, version: i16) -> Result<(), Unan
         let partitions = topic.partitions.into_iter();
         partitions.map(move |proposed| (name.clone(), proposed))
     });
-    let decisions = all.map(|(topic, proposed)| async move {
+    let decide = |(topic, proposed): (String, Proposed)| async move {
         let outcome = match proposed.outcome {
             Ok(appending) => appending.outcome().await.map_err(|e| refusal(e, version)),
             Err(refusal) => Err(refusal),
@@ -230,8 +234,12 @@ async fn unanswered(topics: Vec<ProposedTopic>, version: i16) -> Result<(), Unan
             partition: proposed.index,
             error: refusal.error,
         })
-    });
-    try_join_all(decisions).await.map(drop)
+    };
+    let mut all = all.collect::<Vec<_>>().into_iter();
+    while all.len() > 0 {
+        try_join_all(all.by_ref().take(CONCURRENT_MAX).map(decide)).await?;
+    }
+    Ok(())
 }
 
 async fn answer(
@@ -245,17 +253,14 @@ async fn answer(
     let mut leaders = BTreeSet::new();
     let mut responses = Vec::with_capacity(topics.len());
     for topic in topics {
-        let settled = topic.partitions.into_iter();
-        let settled = join_all(settled.map(|p| settle(p, timeout, version))).await;
-        let mut partitions = Vec::with_capacity(settled.len());
-        for mut response in settled {
+        let mut partitions = handle_all(topic.partitions, |p| settle(p, timeout, version)).await;
+        for response in &mut partitions {
             if response.error_code == ResponseError::NotLeaderOrFollower.code()
                 && let Some(known) = current_leader(cluster, topic.topic.as_deref(), response.index)
             {
                 leaders.insert(known.leader_id.0);
                 response.current_leader = known;
             }
-            partitions.push(response);
         }
         responses.push(
             TopicProduceResponse::default()
@@ -293,7 +298,7 @@ async fn settle(proposed: Proposed, timeout: Duration, version: i16) -> Partitio
     };
     response
         .with_error_code(refusal.error.code())
-        .with_error_message(refusal.message.map(text))
+        .with_error_message(refusal.message)
         .with_record_errors(refusal.records)
 }
 
@@ -359,7 +364,7 @@ fn refusal(error: ProduceError, version: i16) -> Refusal {
     Refusal {
         error: code,
         records: records.collect(),
-        message: Some(error.to_string()),
+        message: Some(text(error.to_string())),
     }
 }
 
@@ -389,7 +394,7 @@ fn of_coordinator(error: ResponseError, version: i16) -> ResponseError {
 
 fn of_proposal(error: &ProposeError) -> Refusal {
     let refuse = |error, message: String| Refusal {
-        message: Some(message),
+        message: Some(text(message)),
         ..Refusal::from(error)
     };
     match error {
