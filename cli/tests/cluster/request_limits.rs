@@ -5,14 +5,21 @@ mod generator;
 mod largest;
 mod slow_clients;
 
+use std::time::Duration;
+
 use anyhow::{Context, Result, ensure};
+use bytes::Bytes;
 use kafka_protocol::messages::MetadataRequest;
+use kafka_protocol::protocol::Request;
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use tidelog_tests::wire::Wire;
+use tokio::time::timeout;
 
 use super::revocation::sasl_cluster::SaslCluster;
 
 const MEMORY_BYTES: u64 = 1 << 30;
+/// For one large request of a debug build on a busy machine.
+const RESPONSE_LIMIT: Duration = Duration::from_secs(300);
 /// A user without any permission.
 const GUEST: &str = "guest";
 
@@ -28,6 +35,30 @@ async fn capped_broker(settings: &[(&str, &str)]) -> Result<SaslCluster> {
     let pid = Pid::from_raw(pid.try_into()?).context("a process id")?;
     prlimit(Some(pid), Resource::Data, limit)?;
     Ok(cluster)
+}
+
+/// Sends a large request and returns its response; `None` when the broker closes the connection.
+async fn send(wire: &mut Wire, frame: &[u8]) -> Result<Option<Bytes>> {
+    wire.send_frame(frame).await?;
+    let response = async {
+        loop {
+            match wire.receive_frame().await {
+                // The connection's own time limit is shorter.
+                Err(error) if error.is::<tokio::time::error::Elapsed>() => {}
+                response => return response,
+            }
+        }
+    };
+    timeout(RESPONSE_LIMIT, response).await?
+}
+
+/// As [`Wire::call`], for a large request.
+async fn call<R: Request>(wire: &mut Wire, request: &R, version: i16) -> Result<R::Response> {
+    let (correlation_id, frame) = wire.encode(request, version)?;
+    let mut response = send(wire, &frame)
+        .await?
+        .context("closed instead of a response")?;
+    Wire::decode::<R>(&mut response, version, correlation_id)
 }
 
 async fn small_request(wire: &mut Wire) -> Result<()> {

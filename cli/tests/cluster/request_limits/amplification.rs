@@ -22,7 +22,7 @@ use kafka_protocol::protocol::{Request, StrBytes};
 use tidelog_client::NewTopic;
 use tidelog_tests::read::topic_name;
 
-use super::{GUEST, capped_broker, is_unharmed};
+use super::{GUEST, call, capped_broker, is_unharmed, send};
 use crate::revocation::sasl_cluster::{ADMIN, SaslCluster};
 
 const TOPIC: &str = "orders";
@@ -54,8 +54,7 @@ async fn refuses<R: Request>(
     let logged = cluster.log()?.matches(reason).count();
     let mut wire = cluster.connect(user).await?;
     let (_, frame) = wire.encode(&request, version)?;
-    wire.send_frame(&frame).await?;
-    ensure!(wire.receive_frame().await?.is_none(), "API {}", R::KEY);
+    ensure!(send(&mut wire, &frame).await?.is_none(), "API {}", R::KEY);
     is_unharmed(cluster).await?;
     cluster.wait_for_log(reason, logged + 1).await
 }
@@ -116,8 +115,8 @@ async fn large_state_is_not_multiplied_by_naming_it_repeatedly() -> Result<()> {
     let commit = OffsetCommitRequest::default()
         .with_group_id(group("readers"))
         .with_topics(vec![topic]);
-    ensure!(wire.call(&commit, 8).await?.topics[0].partitions[0].error_code == 0);
-    let fetched = wire.call(&offsets_of(vec![0; 240_000]), 7).await?;
+    ensure!(call(&mut wire, &commit, 8).await?.topics[0].partitions[0].error_code == 0);
+    let fetched = call(&mut wire, &offsets_of(vec![0; 240_000]), 7).await?;
     ensure!(fetched.topics[0].partitions.len() == 1);
     let all = OffsetFetchRequestGroup::default()
         .with_group_id(group("readers"))
@@ -134,7 +133,7 @@ async fn large_state_is_not_multiplied_by_naming_it_repeatedly() -> Result<()> {
         .with_rebalance_timeout_ms(600_000)
         .with_protocol_type("test".into())
         .with_protocols(vec![protocol]);
-    ensure!(wire.call(&join, 5).await?.error_code == 0);
+    ensure!(call(&mut wire, &join, 5).await?.error_code == 0);
     let groups = DescribeGroupsRequest::default().with_groups(vec![group("members"); 100_000]);
     refuses(cluster, ADMIN, (groups, 5), RESPONSE).await?;
 
@@ -145,7 +144,7 @@ async fn large_state_is_not_multiplied_by_naming_it_repeatedly() -> Result<()> {
         topic.with_name(Some(topic_name(&n.to_string())))
     });
     let metadata = MetadataRequest::default().with_topics(Some(aliases.collect()));
-    ensure!(wire.call(&metadata, 12).await?.topics.len() == 1);
+    ensure!(call(&mut wire, &metadata, 12).await?.topics.len() == 1);
     Ok(())
 }
 
@@ -155,10 +154,8 @@ async fn filters_and_names_are_not_copied_for_every_part_of_a_response() -> Resu
     let mut wire = cluster.connect(GUEST).await?;
     let states = (0..1000).map(|n| format!("{n}{}", "x".repeat(32_000)).into());
     let list = ListGroupsRequest::default().with_states_filter(states.collect());
-    wire.call(&list, 4).await?;
-    let denied = wire
-        .call(&null_records(&"\u{1}".repeat(30_000), 2000), 9)
-        .await?;
+    call(&mut wire, &list, 4).await?;
+    let denied = call(&mut wire, &null_records(&"\u{1}".repeat(30_000), 2000), 9).await?;
     let message = &denied.responses[0].partition_responses[0].error_message;
     ensure!(message.as_ref().is_some_and(|message| message.len() < 400));
     is_unharmed(&cluster).await
@@ -177,10 +174,10 @@ async fn requests_of_large_installations_are_answered() -> Result<()> {
             .with_partitions(partitions.collect())
     });
     let fetch = FetchRequest::default().with_topics(topics.collect());
-    ensure!(wire.call(&fetch, 12).await?.responses.len() == TOPICS);
-    let offsets = wire.call(&offsets_of((0..PARTITIONS).collect()), 7).await?;
+    ensure!(call(&mut wire, &fetch, 12).await?.responses.len() == TOPICS);
+    let offsets = call(&mut wire, &offsets_of((0..PARTITIONS).collect()), 7).await?;
     ensure!(offsets.topics[0].partitions.len() == PARTITIONS as usize);
     let configs = configs_of_topic(TOPICS).with_include_synonyms(true);
-    ensure!(wire.call(&configs, 4).await?.results.len() == TOPICS);
+    ensure!(call(&mut wire, &configs, 4).await?.results.len() == TOPICS);
     Ok(())
 }

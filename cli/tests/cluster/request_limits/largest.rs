@@ -10,15 +10,11 @@ use anyhow::{Context, Result};
 use tidelog_broker::protocols::kafka::api::served;
 use tidelog_broker::protocols::kafka::api::table::Api;
 use tidelog_client::NewTopic;
-use tidelog_tests::wire::Wire;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::generator::{self, Fill, Topics};
-use super::{GUEST, capped_broker, is_unharmed, small_request};
+use super::{GUEST, capped_broker, is_unharmed, send, small_request};
 use crate::revocation::sasl_cluster::{ADMIN, SaslCluster};
-
-/// For one request of a debug build on a busy machine.
-const RESPONSE_LIMIT: Duration = Duration::from_secs(300);
 
 /// APIs that take much memory for each element.
 const COSTLIEST: [&str; 3] = ["Produce", "DescribeConfigs", "DescribeGroups"];
@@ -101,28 +97,13 @@ async fn send_all(cluster: &SaslCluster, topics: &Topics, cases: Cases) -> Resul
             let frame = generator::request(api, version, fill, topics).context(case.clone())?;
             for user in [GUEST, ADMIN] {
                 let began = Instant::now();
-                let response = send(cluster.connect(user).await?, &frame).await;
-                let bytes = response.with_context(|| format!("{case} as {user}"))?;
+                let response = send(&mut cluster.connect(user).await?, &frame).await;
+                let response = response.with_context(|| format!("{case} as {user}"))?;
+                let bytes = response.map(|response| response.len());
                 let (sent, took) = (frame.len(), began.elapsed());
                 println!("{case} as {user}: {sent} bytes, response {bytes:?} after {took:.1?}");
             }
         }
     }
     Ok(())
-}
-
-/// The size of the response; `None` when the broker closes the connection.
-async fn send(mut wire: Wire, frame: &[u8]) -> Result<Option<usize>> {
-    wire.send_frame(frame).await?;
-    let response = async {
-        loop {
-            match wire.receive_frame().await {
-                // The connection's own time limit is shorter.
-                Err(error) if error.is::<tokio::time::error::Elapsed>() => {}
-                response => return response,
-            }
-        }
-    };
-    let response = timeout(RESPONSE_LIMIT, response).await??;
-    Ok(response.map(|response| response.len()))
 }
