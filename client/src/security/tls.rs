@@ -3,19 +3,14 @@
 use crate::error::{Error, Result};
 use std::fmt;
 use std::sync::Arc;
+use tidelog_trust::TrustStore;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
-use tokio_rustls::rustls::client::WebPkiServerVerifier;
-use tokio_rustls::rustls::client::danger::{
-    HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
-};
+use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use tokio_rustls::rustls::{
-    self, CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
-};
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 
 /// Whom to trust, and optionally a certificate to show to brokers.
 #[derive(Clone)]
@@ -52,8 +47,8 @@ fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>> {
     Ok(read)
 }
 
-fn roots(pem: &[u8]) -> Result<RootCertStore> {
-    let mut roots = RootCertStore::empty();
+fn roots(pem: &[u8]) -> Result<TrustStore> {
+    let mut roots = TrustStore::default();
     for certificate in certificates(pem)? {
         roots.add(certificate).map_err(bad)?;
     }
@@ -61,10 +56,9 @@ fn roots(pem: &[u8]) -> Result<RootCertStore> {
 }
 
 /// Has the authorities that the system trusts; `SSL_CERT_FILE` and `SSL_CERT_DIR` stand for others.
-fn roots_of_system() -> Result<RootCertStore> {
+fn roots_of_system() -> Result<TrustStore> {
     let found = rustls_native_certs::load_native_certs();
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(found.certs);
+    let roots = TrustStore::of_parsable(found.certs);
     if roots.is_empty() {
         return Err(bad(
             "the system has no certificates of authorities; install its ca-certificates, or name a \
@@ -82,54 +76,6 @@ fn read_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>> {
         ));
     }
     PrivateKeyDer::from_pem_slice(pem).map_err(|e| bad(format!("cannot read the key: {e}")))
-}
-
-/// Takes the certificate of a known authority whatever host it is for.
-#[derive(Debug)]
-struct AnyHost(Arc<WebPkiServerVerifier>);
-
-impl ServerCertVerifier for AnyHost {
-    fn verify_server_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        server_name: &ServerName<'_>,
-        ocsp_response: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        let verified =
-            self.0
-                .verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now);
-        match verified {
-            // The name is looked at last.
-            Err(rustls::Error::InvalidCertificate(
-                CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-            )) => Ok(ServerCertVerified::assertion()),
-            verified => verified,
-        }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.0.verify_tls12_signature(message, cert, dss)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.0.verify_tls13_signature(message, cert, dss)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_verify_schemes()
-    }
 }
 
 /// What a [`TlsConfig`] is made of; [`TlsConfig::builder`] begins one.
@@ -183,17 +129,16 @@ impl TlsBuilder {
             None => roots_of_system()?,
         };
         let provider = Arc::new(ring::default_provider());
-        let builder = ClientConfig::builder_with_provider(provider.clone())
+        let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(bad)?;
-        let builder = if self.any_host {
-            let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider);
-            let verifier = AnyHost(verifier.build().map_err(bad)?);
-            let builder = builder.dangerous();
-            builder.with_custom_certificate_verifier(Arc::new(verifier))
+        let verifier = if self.any_host {
+            roots.server_verifier_for_any_host()
         } else {
-            builder.with_root_certificates(roots)
+            roots.server_verifier()
         };
+        let builder = builder.dangerous();
+        let builder = builder.with_custom_certificate_verifier(verifier);
         let config = match &self.identity {
             Some((chain, key)) => {
                 let (chain, key) = (certificates(chain)?, read_key(key)?);

@@ -320,6 +320,9 @@ fn check_broker(changes: &Changes) -> Result<(), Refused> {
             continue;
         };
         let invalid = |m: String| Refused::new(ResponseError::InvalidConfig, m);
+        if let Some(remedy) = crate::config::tls::alter_remedy(name) {
+            return Err(Refused::new(ResponseError::InvalidRequest, remedy));
+        }
         let setting = broker_setting(name).ok_or_else(|| {
             let hint = nearest(name, BROKER.iter().map(|s| s.name))
                 .map_or(String::new(), |n| format!("; did you mean {n}?"));
