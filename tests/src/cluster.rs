@@ -18,7 +18,7 @@ use crate::dev;
 /// From start to ready, on a busy machine.
 const READY_LIMIT: Duration = Duration::from_secs(60);
 
-/// Tests that measure a time hold this alone.
+/// Tests that need both processors hold this exclusively.
 static QUIET: RwLock<()> = RwLock::const_new(());
 
 /// Keeps other clusters off the machine, or shares it with them.
@@ -55,7 +55,7 @@ pub struct ClusterOptions {
     pub settings: Vec<(String, String)>,
     /// Brokers whose data lies elsewhere (a small file system, say).
     pub data_dirs: Vec<(BrokerId, PathBuf)>,
-    /// No other cluster runs meanwhile: for tests that measure a time.
+    /// No other cluster runs meanwhile: for tests whose load needs the whole machine.
     pub alone: bool,
     /// Brokers run the build before that knows this `metadata.version` at most
     /// ([`previous_binary`]).

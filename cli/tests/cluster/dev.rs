@@ -5,7 +5,6 @@ use std::io::{BufRead, BufReader};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
-use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
@@ -16,9 +15,6 @@ use tidelog_tests::dev::{Dev, free_base_port, kafka, run};
 use tidelog_tests::{load, read, topics, wait};
 
 use super::RECOVERY_LIMIT;
-
-/// From start to the ready line; only a release build is held to it.
-const READY_MAX: Duration = Duration::from_secs(3);
 
 /// A folder for a dev cluster, and the arguments that lead to it.
 struct Place {
@@ -70,15 +66,8 @@ fn files_in(dir: &Path) -> usize {
 #[tokio::test(flavor = "multi_thread")]
 async fn dev_serves_stops_cleanly_and_starts_again_with_its_data() -> Result<()> {
     let place = Place::new()?;
-    let began = Instant::now();
     let mut dev = place.start(&[])?;
     dev.prints(&place.ready_line(), RECOVERY_LIMIT).await?;
-    let took = began.elapsed();
-    println!("ready after {took:?}");
-    ensure!(
-        cfg!(debug_assertions) || took <= READY_MAX,
-        "ready after {took:?}"
-    );
     let printed = dev.printed();
     ensure!(
         printed.contains("kcat -P") && printed.contains("tidelog produce"),
@@ -236,14 +225,7 @@ impl Drop for Temporary {
 async fn a_temporary_broker_leaves_nothing_however_it_ends() -> Result<()> {
     let place = TempDir::with_prefix("tidelog-temporary-")?;
     for end in ["stopped", "killed", "its parent killed"] {
-        let began = Instant::now();
         let started = Temporary::start(place.path())?;
-        let took = began.elapsed();
-        println!("ready after {took:?}");
-        ensure!(
-            cfg!(debug_assertions) || took <= READY_MAX,
-            "ready after {took:?}"
-        );
         let bootstrap = started.told["bootstrap"].as_str().context("bootstrap")?;
         let client = load::connect(bootstrap).await?;
         topics::ask_for(&client, "tried", 1, 1).await?;

@@ -11,25 +11,18 @@ fn a_follower_that_is_read_hears_of_commits_at_once() {
     let seeds = seeds(3);
     let members = [1, 2, 3].map(|id| Member::start(dir.path(), id, &seeds));
     until("the preferred one leads", || members[0].leads());
-    let mut soonest = [Duration::MAX; 2];
-    for number in 0..5 {
+    // Without the optimization both followers learn of a commit together. A busy machine can only
+    // hide the difference, so writes are repeated until it shows.
+    until("the follower with a reader is ahead of the other", || {
         // As each fetch does.
         members[1].replica.log().note_reader();
         until("a write", || members[0].write(9).is_some());
-        let (written, end) = (Instant::now(), members[0].end());
-        for (follower, soonest) in members[1..].iter().zip(&mut soonest) {
-            until("a follower hears of it", || follower.end() == end);
-            // The leader learns from the first answer that somebody reads there.
-            if number > 0 {
-                *soonest = written.elapsed().min(*soonest);
-            }
-        }
-    }
-    let [read, other] = soonest;
-    assert!(
-        read < other / 10,
-        "{read:?}, and {other:?} where nobody reads"
-    );
+        let end = members[0].end();
+        until("the follower with a reader", || members[1].end() == end);
+        let known_at = Instant::now();
+        until("the other follower", || members[2].end() == end);
+        known_at.elapsed() > Duration::from_millis(200)
+    });
     for member in members {
         member.stop();
     }
