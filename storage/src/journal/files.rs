@@ -8,6 +8,7 @@ use crate::defect::Defect;
 use crate::error::{Shortage, StorageError};
 use parking_lot::Mutex;
 use rustix::fs::{FallocateFlags, OFlags};
+use rustix::io::Errno;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
@@ -304,7 +305,8 @@ impl FileSet {
         bytes: u64,
     ) -> io::Result<ActiveFile> {
         let (file, synchronous) = open_for_writing(working, self.direct_io)?;
-        rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, bytes)?;
+        let allocated = rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, bytes);
+        fill_if_unsupported(allocated, &file, bytes)?;
         let key = random_key()?;
         let aligned = Aligned::copy_of(&FileHead { sequence, key }.block());
         file.write_all_at(aligned.as_slice(), 0)?;
@@ -372,6 +374,20 @@ fn open_for_writing(path: &Path, direct_io: bool) -> io::Result<(File, bool)> {
         }
     }
     Ok((open(OFlags::empty())?, false))
+}
+
+/// Reserves `bytes` by writing zeros, where the file system has no `fallocate`.
+fn fill_if_unsupported(allocated: Result<(), Errno>, file: &File, bytes: u64) -> io::Result<()> {
+    if !matches!(allocated, Err(Errno::OPNOTSUPP | Errno::NOSYS)) {
+        return Ok(allocated?);
+    }
+    let zeros = Aligned::copy_of(&vec![0; ZEROS]);
+    for at in (0..bytes).step_by(ZEROS) {
+        let length = (bytes - at).min(ZEROS as u64) as usize;
+        // Direct I/O writes whole blocks.
+        file.write_all_at(&zeros.as_slice()[..length.next_multiple_of(BLOCK)], at)?;
+    }
+    Ok(())
 }
 
 /// Nobody who writes records may guess it.
@@ -502,6 +518,18 @@ fn prepare_next(journal: &Journal) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn zeros_are_written_where_fallocate_is_not_supported() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("file");
+        let (file, _) = open_for_writing(&path, true).unwrap();
+        let full = fill_if_unsupported(Err(Errno::NOSPC), &file, 1).unwrap_err();
+        assert_eq!(full.kind(), io::ErrorKind::StorageFull);
+        let bytes = ZEROS + 3 * BLOCK;
+        fill_if_unsupported(Err(Errno::OPNOTSUPP), &file, bytes as u64).unwrap();
+        assert_eq!(std::fs::read(&path).unwrap(), vec![0; bytes]);
+    }
 
     #[test]
     fn small_batches_have_zeros_written_ahead_of_them_in_a_fresh_file() {
