@@ -5,6 +5,7 @@ use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 use std::fs::File;
 use std::io::{self, Write};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use tidelog_replication::BrokerId;
@@ -77,6 +78,10 @@ impl DataDir {
         };
         refuse_kafkas(path)?;
         std::fs::create_dir_all(path).map_err(|e| io_error(path, e))?;
+        if let Err(error) = hide_from_others(path) {
+            let path = path.display();
+            tracing::warn!("all users can read data.dir {path}; run `chmod o-rwx` on it: {error}");
+        }
         let lock_path = path.join("broker.lock");
         let lock = File::options()
             .create(true)
@@ -211,9 +216,33 @@ fn write(dir: &Path, identity: &Identity) -> Result<(), DataDirError> {
     write().map_err(|source| DataDirError::Io { path: file, source })
 }
 
+/// Removes the permissions of other users from the data directory, which holds all records and the
+/// SCRAM credentials. The group keeps its permissions, since backup and monitoring tools use them.
+fn hide_from_others(path: &Path) -> std::io::Result<()> {
+    const OTHERS: u32 = 0o007;
+    const STICKY: u32 = 0o1000;
+    let mode = std::fs::metadata(path)?.permissions().mode();
+    if mode & OTHERS == 0 {
+        return Ok(());
+    }
+    if mode & STICKY != 0 {
+        return Err(std::io::Error::other("it is a shared directory"));
+    }
+    std::fs::set_permissions(path, PermissionsExt::from_mode(mode & !OTHERS))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn other_users_cannot_enter_the_data_directory() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::set_permissions(dir.path(), PermissionsExt::from_mode(0o755)).unwrap();
+        DataDir::open(dir.path(), BrokerId(1)).unwrap();
+        let mode = dir.path().metadata().unwrap().permissions().mode();
+        assert_eq!(mode & 0o777, 0o750);
+    }
 
     #[test]
     fn a_folder_keeps_its_owner() {
