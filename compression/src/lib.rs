@@ -1,6 +1,12 @@
-//! The codecs of a record batch, for clients and for the few times that a broker looks inside one.
+//! The compression codecs of record batches, for clients and brokers.
 
 #![warn(missing_docs)]
+
+mod decoder;
+mod lz4_frame;
+mod snappy;
+
+pub use decoder::{Decoder, Framing};
 
 use std::fmt;
 use std::io::{self, Read, Write};
@@ -70,7 +76,7 @@ impl Compression {
                 encoder.write_all(bytes)?;
                 encoder.finish()
             }
-            Compression::Snappy => xerial_compress(bytes, out),
+            Compression::Snappy => snappy::compress(bytes, out),
             Compression::Lz4 => {
                 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
                 // Java's reader takes independent blocks only.
@@ -98,7 +104,7 @@ impl Compression {
         match self {
             Compression::None => Ok(bytes.to_vec()),
             Compression::Gzip => read_at_most(flate2::read::MultiGzDecoder::new(bytes), max),
-            Compression::Snappy => snappy_decompress(bytes, max),
+            Compression::Snappy => snappy::decompress(bytes, max),
             Compression::Lz4 => read_at_most(lz4_flex::frame::FrameDecoder::new(bytes), max),
             Compression::Zstd => read_at_most(zstd::stream::read::Decoder::new(bytes)?, max),
         }
@@ -132,62 +138,6 @@ fn read_at_most(reader: impl Read, max: usize) -> io::Result<Vec<u8>> {
 fn too_large(max: usize) -> io::Error {
     let reason = format!("decompresses to more than {max} bytes");
     io::Error::new(io::ErrorKind::FileTooLarge, reason)
-}
-
-/// Xerial's stream: this magic, a version and the oldest version that can read it (both 1), then
-/// blocks of a big-endian length and a raw Snappy block.
-const XERIAL_MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
-const XERIAL_VERSIONS: [u8; 8] = [0, 0, 0, 1, 0, 0, 0, 1];
-const XERIAL_BLOCK_BYTES: usize = 32 << 10;
-/// Snappy's densest element copies 64 bytes and takes 3; a claim beyond that is a lie.
-const SNAPPY_RATIO_MAX: usize = 22;
-
-fn xerial_compress(bytes: &[u8], mut out: Vec<u8>) -> io::Result<Vec<u8>> {
-    out.extend_from_slice(&XERIAL_MAGIC);
-    out.extend_from_slice(&XERIAL_VERSIONS);
-    let mut encoder = snap::raw::Encoder::new();
-    for block in bytes.chunks(XERIAL_BLOCK_BYTES) {
-        let length_at = out.len();
-        let start = length_at + 4;
-        out.resize(start + snap::raw::max_compress_len(block.len()), 0);
-        let written = encoder.compress(block, &mut out[start..])?;
-        out.truncate(start + written);
-        out[length_at..start].copy_from_slice(&(written as u32).to_be_bytes());
-    }
-    Ok(out)
-}
-
-fn snappy_decompress(bytes: &[u8], max: usize) -> io::Result<Vec<u8>> {
-    let mut out = Vec::new();
-    let Some(mut rest) = bytes.strip_prefix(&XERIAL_MAGIC) else {
-        // librdkafka may write one raw block.
-        append_snappy_block(bytes, max, &mut out)?;
-        return Ok(out);
-    };
-    let cut = || io::Error::new(io::ErrorKind::UnexpectedEof, "the Snappy stream is cut");
-    rest = rest.get(XERIAL_VERSIONS.len()..).ok_or_else(cut)?;
-    while let Some((length, tail)) = rest.split_first_chunk::<4>() {
-        let length = u32::from_be_bytes(*length) as usize;
-        let (block, tail) = tail.split_at_checked(length).ok_or_else(cut)?;
-        append_snappy_block(block, max, &mut out)?;
-        rest = tail;
-    }
-    if rest.is_empty() { Ok(out) } else { Err(cut()) }
-}
-
-fn append_snappy_block(block: &[u8], max: usize, out: &mut Vec<u8>) -> io::Result<()> {
-    let length = snap::raw::decompress_len(block)?;
-    if length > block.len().saturating_mul(SNAPPY_RATIO_MAX) {
-        let reason = format!("{} Snappy bytes cannot become {length}", block.len());
-        return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
-    }
-    let start = out.len();
-    if length > max.saturating_sub(start) {
-        return Err(too_large(max));
-    }
-    out.resize(start + length, 0);
-    snap::raw::Decoder::new().decompress(block, &mut out[start..])?;
-    Ok(())
 }
 
 #[cfg(test)]
