@@ -5,12 +5,16 @@
 
 mod builder;
 mod control;
+mod stream;
+mod validation;
 
 pub use builder::{BatchBuilder, TransactionMark};
 pub use control::EndTxnMarker;
+pub use validation::{RecordSummary, ValidatedRecords, validate_records};
 
-use crate::compression::Compression;
+use crate::compression::{Compression, Framing};
 use crc_fast::CrcAlgorithm;
+use stream::RecordStream;
 
 /// Bytes of a batch header, record count included.
 pub const HEADER_BYTES: usize = 61;
@@ -21,8 +25,8 @@ pub const UNCHECKED_BYTES: usize = 21;
 const CRC_START: usize = UNCHECKED_BYTES;
 /// Smallest possible record: length, attributes, two deltas, two lengths and a header count.
 const RECORD_BYTES_MIN: usize = 7;
-/// Largest a compressed batch may become when the broker looks inside.
-const UNCOMPRESSED_MAX: usize = 256 * 1024 * 1024;
+/// The largest decompressed size of a batch that the broker reads.
+pub const UNCOMPRESSED_MAX: usize = 256 * 1024 * 1024;
 
 const ATTRIBUTE_COMPRESSION: i16 = 0x07;
 const ATTRIBUTE_LOG_APPEND_TIME: i16 = 0x08;
@@ -44,6 +48,9 @@ pub enum BatchError {
     /// `MESSAGE_TOO_LARGE`
     #[error("record batch of {bytes} bytes is larger than max.message.bytes = {max}")]
     TooLarge { bytes: usize, max: usize },
+    /// `MESSAGE_TOO_LARGE`
+    #[error("record batch needs more than {max} bytes to decompress; send smaller batches")]
+    DecompressedTooLarge { max: usize },
     /// `UNSUPPORTED_FOR_MESSAGE_FORMAT`
     #[error("record batch has magic {0}; only magic 2 is accepted")]
     Magic(i8),
@@ -161,12 +168,6 @@ impl BatchHeader {
         self.record_count == 0 && !self.is_idempotent()
     }
 
-    /// Whether the largest timestamp is left out, as some clients do (−1 or 0): it is before the
-    /// first one. Whether it is right otherwise, only the records could tell.
-    pub fn lacks_max_timestamp(&self) -> bool {
-        self.max_timestamp < self.base_timestamp.max(0)
-    }
-
     pub fn is_log_append_time(&self) -> bool {
         self.attributes & ATTRIBUTE_LOG_APPEND_TIME != 0
     }
@@ -194,8 +195,8 @@ pub fn batch_crc(batch: &[u8]) -> u32 {
     crc_fast::checksum(CrcAlgorithm::Crc32Iscsi, &batch[CRC_START..]) as u32
 }
 
-/// Full check of what a producer sent for one partition: exactly one batch of magic 2 whose
-/// lengths, counts and checksum agree. The records themselves are not parsed.
+/// Checks that a producer sent exactly one batch of magic 2 for a partition, whose lengths, counts
+/// and checksum agree. [`validate_records`] checks the records.
 ///
 /// # Errors
 /// See [`BatchError`].
@@ -299,19 +300,6 @@ pub fn set_max_timestamp(batch: &mut [u8], max_timestamp: i64) {
     batch[17..21].copy_from_slice(&crc.to_be_bytes());
 }
 
-/// The largest timestamp of a batch's records, whatever its header says; −1 when they have none.
-///
-/// # Errors
-/// As [`for_each_record`].
-pub fn newest_timestamp(batch: &[u8]) -> Result<i64, BatchError> {
-    let mut newest = -1;
-    for_each_record(batch, |record| {
-        newest = newest.max(record.timestamp);
-        true
-    })?;
-    Ok(newest)
-}
-
 /// One record of a batch, as far as the broker looks at it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RecordView<'a> {
@@ -327,7 +315,7 @@ pub struct RecordView<'a> {
 pub type RecordHeader<'a> = (&'a [u8], Option<&'a [u8]>);
 
 impl<'a> RecordView<'a> {
-    /// The headers in their order; the broker itself never looks at them.
+    /// The headers in their order.
     ///
     /// # Errors
     /// [`BatchError::Invalid`] when they cannot be parsed.
@@ -346,7 +334,8 @@ impl<'a> RecordView<'a> {
     }
 }
 
-/// Walks the records of one whole batch, decompressing when needed, until `visit` returns false.
+/// Visits the records of one whole batch until `visit` returns false. Holds one decompressed record
+/// at a time.
 ///
 /// # Errors
 /// [`BatchError::Invalid`] when the records cannot be parsed.
@@ -355,14 +344,12 @@ pub fn for_each_record(
     mut visit: impl FnMut(RecordView<'_>) -> bool,
 ) -> Result<(), BatchError> {
     let header = BatchHeader::parse(batch)?;
-    let records = rebuild::decompressed(&header, batch)?;
-    let mut reader = Varints(&records);
+    let mut stream = RecordStream::new(&header, batch, UNCOMPRESSED_MAX, Framing::Any)?;
+    let mut copy = Vec::new();
     for _ in 0..header.record_count {
-        let malformed = || BatchError::Invalid("a record is malformed".to_owned());
-        let length =
-            usize::try_from(reader.varint().ok_or_else(malformed)?).map_err(|_| malformed())?;
-        let mut record = Varints(reader.take(length).ok_or_else(malformed)?);
-        let view = record.view(&header).ok_or_else(malformed)?;
+        let length = stream.record_length()?;
+        let mut record = Varints(stream.take(length, &mut copy)?);
+        let view = record.view(&header).ok_or_else(stream::malformed)?;
         if !visit(view) {
             return Ok(());
         }

@@ -1,27 +1,31 @@
 //! Takes batches of records into partitions that this broker leads.
 //!
-//! A batch is checked and proposed at once, so that batches enter a partition in the order in which
-//! they are given. Whoever gave it then waits for what becomes of it ([`Appending::outcome`]).
+//! A batch is normally validated and proposed at once, so that batches enter a partition in the
+//! order in which they arrive. One that takes long to decompress is deferred to a task, together
+//! with its producer's later batches. The caller then waits for [`Appending::outcome`].
 
+use super::decompression::{InlineAllowance, Slot, USUAL_BYTES_MAX};
 use super::find::{PartitionError, find_replica};
-use super::recompress;
+use super::ordering::{ProducerKey, ProducerTicket, Ticket, TicketQueue};
+pub use super::validation::WrongRecord;
+use super::validation::{Validated, ValidationError, decompressed_bytes_max, inspect, prepare};
 use crate::broker::Broker;
 use crate::clock::now_ms;
 use crate::cluster::Cluster;
 use crate::config::TopicConfig;
+use crate::coordinator::Coordinator;
 use crate::coordinator::topic::is_internal;
-use crate::coordinator::transaction::verify::{self, Admitted, Question, Unconfirmed};
+use crate::coordinator::transaction::TransactionShard;
+use crate::coordinator::transaction::verify::{self, Admitted, Question, Unconfirmed, Verifier};
 use crate::metadata::Topic;
+use crate::shares::Shares;
 use crate::traces::Request;
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use std::sync::Arc;
-use tidelog_replication::{Appended, Partition, ProposeError, Role};
+use tidelog_replication::{Appended, Host, Partition, ProposeError, Role};
 use tidelog_storage::batch::{self, BatchError, BatchHeader};
 use tidelog_storage::compression::Compression;
-use tokio::task::JoinHandle;
-
-/// Wrong records that an error names at most: a small batch may hold millions.
-const NAMED_MAX: usize = 10_000;
+use tokio::task::JoinSet;
 
 /// Why a partition does not take records.
 #[derive(Debug, thiserror::Error)]
@@ -51,32 +55,11 @@ pub enum ProduceError {
     Proposal(#[from] ProposeError),
 }
 
-/// What is wrong with single records.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum WrongRecord {
-    /// In a compacted topic.
-    Keyless,
-    TimestampFar {
-        newest: i64,
-    },
-}
-
-impl WrongRecord {
-    /// About the whole batch.
-    fn text(self) -> String {
-        match self {
-            WrongRecord::Keyless => WrongRecord::Keyless.about_record().to_owned(),
-            WrongRecord::TimestampFar { newest } => {
-                format!("timestamp {newest} is too far from the broker's clock")
-            }
-        }
-    }
-
-    /// About one record.
-    pub fn about_record(self) -> &'static str {
-        match self {
-            WrongRecord::Keyless => "Compacted topic cannot accept message without key.",
-            WrongRecord::TimestampFar { .. } => "The timestamp is too far from the broker's clock.",
+impl From<ValidationError> for ProduceError {
+    fn from(error: ValidationError) -> ProduceError {
+        match error {
+            ValidationError::Batch(error) => ProduceError::Batch(error),
+            ValidationError::Records(reason, records) => ProduceError::Records(reason, records),
         }
     }
 }
@@ -92,6 +75,15 @@ pub struct Producing<'a> {
     pub transaction: Option<Question>,
     /// Hears of the batches that are proposed.
     pub trace: Option<&'a Request>,
+    pub budget: RequestBudget,
+}
+
+/// Limits the share that one request has of the broker's capacity for decompression.
+#[derive(Default)]
+pub struct RequestBudget {
+    inline: InlineAllowance,
+    /// The deferred batches, which are validated one at a time.
+    deferred: Option<TicketQueue>,
 }
 
 /// A batch on its way.
@@ -102,26 +94,33 @@ pub struct Appending {
 }
 
 enum Deciding {
-    Waited(Admitted),
-    /// By a task that notes for a trace when it is over, however late somebody asks.
-    Traced(JoinHandle<Result<Appended, ProduceError>>),
+    Admitted(Admitted),
+    /// One task, which ends when the caller stops waiting, and so releases the batch's memory.
+    Task(JoinSet<Result<Appended, ProduceError>>),
 }
 
 impl Appending {
-    /// Waits until a majority has it, or it is refused.
+    /// Waits until a majority has the batch, or it is rejected.
     pub async fn outcome(self) -> Result<Appended, ProduceError> {
-        match self.deciding {
-            Deciding::Waited(admitted) => decided(admitted).await,
-            // Only a defect ends it early.
-            Deciding::Traced(task) => task
-                .await
-                .unwrap_or(Err(ProposeError::OutcomeUnknown.into())),
-        }
+        self.deciding.outcome().await
     }
 }
 
-async fn decided(admitted: Admitted) -> Result<Appended, ProduceError> {
-    Ok(admitted.proposed().await?.await?)
+impl Deciding {
+    fn spawn(task: impl Future<Output = Result<Appended, ProduceError>> + Send + 'static) -> Self {
+        Deciding::Task(JoinSet::from_iter([task]))
+    }
+
+    async fn outcome(self) -> Result<Appended, ProduceError> {
+        match self {
+            Deciding::Admitted(admitted) => Ok(admitted.proposed().await?.await?),
+            Deciding::Task(mut task) => match task.join_next().await {
+                Some(Ok(outcome)) => outcome,
+                // Only a panic ends the task early.
+                _ => Err(ProposeError::OutcomeUnknown.into()),
+            },
+        }
+    }
 }
 
 impl Producing<'_> {
@@ -132,7 +131,7 @@ impl Producing<'_> {
     pub fn append(
         &mut self,
         topic: &Topic,
-        config: &TopicConfig,
+        config: &Arc<TopicConfig>,
         index: i32,
         records: Option<Bytes>,
     ) -> Result<Appending, ProduceError> {
@@ -143,72 +142,202 @@ impl Producing<'_> {
         if self.in_sync && lacks_replicas(cluster, topic, index, config) {
             return Err(ProduceError::TooFewInSync);
         }
-        let (partition, ready) = find_elected(cluster, topic, index)?;
+        let partition = find_elected(cluster, topic, index)?;
         if !cluster.node.disk_has_room() {
             return Err(ProduceError::DiskFull);
         }
         let records = records.ok_or(ProduceError::NoRecords)?;
-        let mut header = batch::validate_produced(&records, config.max_message_bytes)?;
+        let header = batch::validate_produced(&records, config.max_message_bytes)?;
         if let Some(codec) = self.without_codec
             && header.compression() == Ok(codec)
         {
             return Err(ProduceError::CodecTooNew(codec));
         }
-        let records = if config.log_append_time {
-            records
-        } else {
-            recompress::complete(records, &mut header)?
+        let now_ms = now_ms();
+        let producer = ProducerKey {
+            broker: cluster.id,
+            partition: partition.spec().group,
+            producer_id: header.producer_id.max(-1),
         };
-        check_contents(&records, &header, config)?;
-        let (codec, bytes_max) = (config.compression, config.max_message_bytes);
-        let mut records = recompress::to_codec(records, &header, codec, bytes_max)?;
-        let mut append_time_ms = -1;
-        if config.log_append_time {
-            append_time_ms = now_ms();
-            let mut stamped = BytesMut::from(&records[..]);
-            batch::set_log_append_time(&mut stamped, append_time_ms);
-            records = stamped.freeze();
-        }
+        let validated = if producer.has_pending() {
+            None
+        } else {
+            self.validate_inline(&header, &records, config, now_ms)?
+        };
         let traced = self.trace.map(|trace| (trace, records.clone()));
-        let admitted = if header.is_transactional() {
-            // What the transaction may do here is asked of the log.
-            if !ready {
-                return Err(PartitionError::NotHere.into());
+        let mut deciding = match validated {
+            Some(batch) => {
+                let (shares, verifier) = (&self.broker.shares, &self.broker.verifier);
+                let question = self.transaction.as_mut();
+                Deciding::Admitted(admit(shares, verifier, &partition, batch, question)?)
             }
-            let question = self.transaction.as_mut();
-            let question = question.ok_or(ProduceError::NoTransaction)?;
-            let verifier = &self.broker.verifier;
-            verifier.admit(&partition, &header, records, question)?
-        } else {
-            let shares = &self.broker.shares;
-            Admitted::Proposed(shares.produce(&partition, &header, records))
+            None => {
+                let deferred = Deferred {
+                    header,
+                    records,
+                    config: config.clone(),
+                    now_ms,
+                    partition,
+                    question: self
+                        .transaction
+                        .as_ref()
+                        .map(Question::for_same_transaction),
+                    in_request: self.budget.deferred.get_or_insert_default().take(),
+                    in_producer: producer.take_ticket(),
+                    host: cluster.node.host().clone(),
+                    shares: self.broker.shares.clone(),
+                    verifier: self.broker.verifier.clone(),
+                    transactions: self.broker.transactions.clone(),
+                };
+                Deciding::spawn(deferred.append())
+            }
         };
-        let decision = traced.and_then(|(trace, records)| trace.writes(topic, index, records));
-        let deciding = match decision {
-            None => Deciding::Waited(admitted),
-            Some(decision) => Deciding::Traced(tokio::spawn(async move {
-                let outcome = decided(admitted).await;
+        if let Some(decision) = traced.and_then(|(trace, sent)| trace.writes(topic, index, sent)) {
+            // The trace records when the outcome was known, not when the caller asked for it.
+            deciding = Deciding::spawn(async move {
+                let outcome = deciding.outcome().await;
                 decision.note(&outcome);
                 outcome
-            })),
-        };
+            });
+        }
         Ok(Appending {
-            append_time_ms,
+            append_time_ms: if config.log_append_time { now_ms } else { -1 },
             deciding,
         })
+    }
+
+    /// `None` if the batch needs more work than the request may do on its thread.
+    fn validate_inline(
+        &mut self,
+        header: &BatchHeader,
+        records: &Bytes,
+        config: &TopicConfig,
+        now_ms: i64,
+    ) -> Result<Option<Validated>, ValidationError> {
+        let allowance = &mut self.budget.inline;
+        let Some(limit) = allowance.limit(header, config.compression) else {
+            return Ok(None);
+        };
+        let result = inspect(header, records, config, now_ms, limit);
+        let read = result.as_ref().map_or(limit, |r| r.decompressed_bytes);
+        allowance.spend(header, config.compression, read);
+        if exceeds_limit(&result) {
+            return Ok(None);
+        }
+        // Renumbering compresses the records again, which the allowance has not covered.
+        let summary = Some(result?).filter(|summary| summary.has_consecutive_offsets);
+        let prepared = summary.map(|summary| prepare(header, records, summary, config, now_ms));
+        Ok(prepared.transpose()?)
     }
 
     /// To be called when all are given: asks the transaction's coordinator about those that wait
     /// for it. That ends by its own timeout, and their outcomes wait for it.
     pub fn verify(self) {
-        if let Some(question) = self.transaction.filter(|q| !q.is_empty()) {
-            let (verifier, transactions) = (&self.broker.verifier, &self.broker.transactions);
-            tokio::spawn(verify::ask(
-                verifier.clone(),
-                transactions.clone(),
-                question,
-            ));
+        let broker = self.broker;
+        ask_coordinator(&broker.verifier, &broker.transactions, self.transaction);
+    }
+}
+
+/// A batch that is validated off the request threads, and the parts that propose it afterwards.
+struct Deferred {
+    header: BatchHeader,
+    records: Bytes,
+    config: Arc<TopicConfig>,
+    now_ms: i64,
+    partition: Arc<Partition>,
+    question: Option<Question>,
+    in_request: Ticket,
+    in_producer: ProducerTicket,
+    host: Host,
+    shares: Arc<Shares>,
+    verifier: Arc<Verifier>,
+    transactions: Arc<Coordinator<TransactionShard>>,
+}
+
+impl Deferred {
+    async fn append(mut self) -> Result<Appended, ProduceError> {
+        self.in_request.turn().await;
+        let mut result = self.validate(Slot::Usual, USUAL_BYTES_MAX).await?;
+        if exceeds_limit(&result) {
+            let limit = decompressed_bytes_max(&self.config);
+            result = self.validate(Slot::Large, limit).await?;
         }
+        let batch = result?;
+        // No budget covers the growth of a rewritten batch, so a request has one such at a time.
+        let has_grown = batch.records.len() > 2 * self.records.len();
+        let _in_request = has_grown.then_some(self.in_request);
+        self.in_producer.turn().await;
+        let question = self.question.as_mut();
+        let admitted = admit(
+            &self.shares,
+            &self.verifier,
+            &self.partition,
+            batch,
+            question,
+        )?;
+        drop(self.in_producer);
+        ask_coordinator(&self.verifier, &self.transactions, self.question);
+        Ok(admitted.proposed().await?.await?)
+    }
+
+    fn validate(
+        &self,
+        slot: Slot,
+        limit: usize,
+    ) -> impl Future<Output = Result<Result<Validated, ValidationError>, ProposeError>> + use<>
+    {
+        let (header, records, now_ms) = (self.header, self.records.clone(), self.now_ms);
+        let (config, host) = (self.config.clone(), self.host.clone());
+        let work = move || {
+            let summary = inspect(&header, &records, &config, now_ms, limit)?;
+            Ok(prepare(&header, &records, summary, &config, now_ms)?)
+        };
+        async move { slot.run(&host, work).await.ok_or(ProposeError::Stopped) }
+    }
+}
+
+fn exceeds_limit<T>(result: &Result<T, ValidationError>) -> bool {
+    matches!(
+        result,
+        Err(ValidationError::Batch(
+            BatchError::DecompressedTooLarge { .. }
+        ))
+    )
+}
+
+/// Proposes a batch, or queues it until the coordinator confirms its transaction.
+fn admit(
+    shares: &Shares,
+    verifier: &Verifier,
+    partition: &Arc<Partition>,
+    batch: Validated,
+    question: Option<&mut Question>,
+) -> Result<Admitted, ProduceError> {
+    let Validated { header, records } = batch;
+    if !header.is_transactional() {
+        return Ok(Admitted::Proposed(
+            shares.produce(partition, &header, records),
+        ));
+    }
+    // The state of the transaction is read from the log, which must be fully applied.
+    if !matches!(partition.role(), Role::Leader { ready: true, .. }) {
+        return Err(PartitionError::NotHere.into());
+    }
+    let question = question.ok_or(ProduceError::NoTransaction)?;
+    Ok(verifier.admit(partition, &header, records, question)?)
+}
+
+fn ask_coordinator(
+    verifier: &Arc<Verifier>,
+    transactions: &Arc<Coordinator<TransactionShard>>,
+    question: Option<Question>,
+) {
+    if let Some(question) = question.filter(|question| !question.is_empty()) {
+        tokio::spawn(verify::ask(
+            verifier.clone(),
+            transactions.clone(),
+            question,
+        ));
     }
 }
 
@@ -237,57 +366,16 @@ fn lacks_replicas(cluster: &Cluster, topic: &Topic, index: i32, config: &TopicCo
         })
 }
 
-/// The replica that leads here, and whether it is ready. It takes batches as soon as it is elected:
+/// The replica that leads here. It takes batches as soon as it is elected:
 /// order and repetitions are judged when they are applied, behind all that is in its log already.
 fn find_elected(
     cluster: &Cluster,
     topic: &Topic,
     index: i32,
-) -> Result<(Arc<Partition>, bool), PartitionError> {
+) -> Result<Arc<Partition>, PartitionError> {
     let partition = find_replica(cluster, topic, index)?;
     match partition.role() {
-        Role::Leader { ready, .. } => Ok((partition, ready)),
+        Role::Leader { .. } => Ok(partition),
         Role::Follower { .. } => Err(PartitionError::NotHere),
-    }
-}
-
-/// Checks what the header and the settings make doubtful, record by record, and names those that
-/// are wrong, so that producers can tell them from the others.
-fn check_contents(
-    records: &Bytes,
-    header: &BatchHeader,
-    config: &TopicConfig,
-) -> Result<(), ProduceError> {
-    let now = now_ms();
-    let is_far = |timestamp: i64| {
-        timestamp >= 0
-            && (timestamp.saturating_sub(now) > config.timestamp_after_max_ms
-                || now.saturating_sub(timestamp) > config.timestamp_before_max_ms)
-    };
-    let far =
-        !config.log_append_time && (is_far(header.max_timestamp) || is_far(header.base_timestamp));
-    if !far && !config.compact {
-        return Ok(());
-    }
-    let too_far = WrongRecord::TimestampFar {
-        newest: header.max_timestamp,
-    };
-    let mut wrong = Vec::new();
-    let mut index = 0;
-    batch::for_each_record(records, |record| {
-        if config.compact && record.key.is_none() {
-            wrong.push((index, WrongRecord::Keyless));
-        } else if far && is_far(record.timestamp) {
-            wrong.push((index, too_far));
-        }
-        index += 1;
-        wrong.len() < NAMED_MAX
-    })?;
-    if far {
-        Err(ProduceError::Records(too_far, wrong))
-    } else if wrong.is_empty() {
-        Ok(())
-    } else {
-        Err(ProduceError::Records(WrongRecord::Keyless, wrong))
     }
 }

@@ -18,7 +18,7 @@ use tidelog_tests::{Cluster, ClusterOptions, wait};
 
 use super::RECOVERY_LIMIT;
 
-async fn start() -> Result<Cluster> {
+pub(super) async fn start() -> Result<Cluster> {
     Cluster::start_with(ClusterOptions {
         brokers: 1,
         ..ClusterOptions::default()
@@ -28,7 +28,11 @@ async fn start() -> Result<Cluster> {
 
 /// A new topic of one partition and one replica, which is served already, and a connection to its
 /// leader.
-async fn topic_of(cluster: &Cluster, name: &str, settings: &[(&str, &str)]) -> Result<Wire> {
+pub(super) async fn topic_of(
+    cluster: &Cluster,
+    name: &str,
+    settings: &[(&str, &str)],
+) -> Result<Wire> {
     let text = |s: &str| StrBytes::from_string(s.to_owned());
     let configs = settings.iter().map(|(name, value)| {
         CreatableTopicConfig::default()

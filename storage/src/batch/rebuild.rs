@@ -137,6 +137,32 @@ pub fn recompressed(batch: &[u8], codec: Compression) -> Result<Vec<u8>, BatchEr
     assemble(header, codec, &records)
 }
 
+/// The same batch in `codec`, with consecutive offset deltas from 0.
+///
+/// # Errors
+/// As [`recompressed`] and [`record_slices`].
+pub fn renumbered(batch: &[u8], codec: Compression) -> Result<Vec<u8>, BatchError> {
+    let header = BatchHeader::parse(batch)?;
+    let records = decompressed(&header, batch)?;
+    let mut renumbered = Vec::with_capacity(records.len());
+    let mut deltas = Vec::new();
+    let mut offset_delta = 0;
+    record_slices(&header, &records, |record| {
+        let mut after_deltas = Varints(record.tail);
+        after_deltas.varint();
+        deltas.clear();
+        put_varint(record.timestamp_delta, &mut deltas);
+        put_varint(offset_delta, &mut deltas);
+        let length = 1 + deltas.len() + after_deltas.0.len();
+        put_varint(length as i64, &mut renumbered);
+        renumbered.push(record.attributes);
+        renumbered.extend_from_slice(&deltas);
+        renumbered.extend_from_slice(after_deltas.0);
+        offset_delta += 1;
+    })?;
+    assemble(header, codec, &renumbered)
+}
+
 /// A batch that has lost all its records and still tells its offsets and its producer's sequence.
 pub fn without_records(header: &BatchHeader) -> Vec<u8> {
     let kept = ATTRIBUTE_LOG_APPEND_TIME | ATTRIBUTE_TRANSACTIONAL | ATTRIBUTE_CONTROL;

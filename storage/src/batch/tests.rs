@@ -285,17 +285,17 @@ fn log_append_time_replaces_all_timestamps_and_keeps_the_batch_valid() {
 
 #[test]
 fn a_largest_timestamp_that_was_left_out_is_found_in_the_records() {
+    let newest_timestamp = |batch: &[u8]| {
+        let header = validate_produced(batch, 1 << 20)?;
+        validate_records(&header, batch, 1 << 20, |_| {}).map(|records| records.max_timestamp)
+    };
     for codec in CODECS {
         let mut sample = Sample::of(3, 40, 5_000).compressed(codec);
         sample.records[1].0 = 9_000;
         let whole = sample.build();
-        let header = BatchHeader::parse(&whole).expect("a header");
-        assert!(!header.lacks_max_timestamp());
         for left_out in [-1, 0] {
             let mut batch = whole.to_vec();
             set_max_timestamp(&mut batch, left_out);
-            let header = validate_produced(&batch, 1 << 20).expect("valid all the same");
-            assert!(header.lacks_max_timestamp());
             assert_eq!(newest_timestamp(&batch), Ok(9_000));
             set_max_timestamp(&mut batch, 9_000);
             assert_eq!(batch, whole);

@@ -103,6 +103,12 @@ impl Question {
         }
     }
 
+    /// A question about the same transaction, without partitions yet.
+    pub fn for_same_transaction(&self) -> Question {
+        let id = self.transactional_id.clone();
+        Question::new(id, self.timeout, self.adds, self.verifies)
+    }
+
     /// Whether nobody has to be asked.
     pub fn is_empty(&self) -> bool {
         self.asked.is_empty()

@@ -4,7 +4,7 @@ use super::topic::{self, Trouble};
 use crate::broker::Broker;
 use crate::metadata::Topic;
 use crate::partitions::find::PartitionError;
-use crate::partitions::produce::{ProduceError, Producing};
+use crate::partitions::produce::{ProduceError, Producing, RequestBudget};
 use crate::peer_calls::{self, AppendLetters, PeerCall, Told};
 use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
@@ -86,6 +86,7 @@ pub async fn append_here(broker: &Broker, letters: AppendLetters) -> Told {
             without_codec: None,
             transaction: None,
             trace: None,
+            budget: RequestBudget::default(),
         };
         let config = broker.cluster.settings().topic(&topic);
         producing.append(&topic, &config, letters.partition, Some(letters.records))
@@ -98,7 +99,9 @@ pub async fn append_here(broker: &Broker, letters: AppendLetters) -> Told {
         Ok(_) => Told::default(),
         Err(error) => {
             let code = match &error {
-                ProduceError::Batch(BatchError::TooLarge { .. }) => ResponseError::MessageTooLarge,
+                ProduceError::Batch(
+                    BatchError::TooLarge { .. } | BatchError::DecompressedTooLarge { .. },
+                ) => ResponseError::MessageTooLarge,
                 ProduceError::Partition(PartitionError::NotHere) => {
                     ResponseError::NotLeaderOrFollower
                 }

@@ -1,5 +1,6 @@
 //! ListOffsets (versions 1 to 11): offsets by time, and the special timestamps.
 
+use crate::partitions::decompression::Slot;
 use crate::partitions::find::{find_led, find_topic};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::entries::handle_all;
@@ -180,16 +181,16 @@ async fn by_time(
     log: Arc<PartitionLog>,
     timestamp: Option<i64>,
 ) -> Result<Option<(i64, i64, i32)>, ResponseError> {
-    let looked = host.disk_work(move || match timestamp {
+    let looked = Slot::Lookup.run(host, move || match timestamp {
         Some(timestamp) => log.offset_for_timestamp(timestamp),
         None => log.offset_of_max_timestamp(),
     });
     match looked.await {
-        Ok(Ok(found)) => Ok(found),
-        Ok(Err(error)) => {
+        Some(Ok(found)) => Ok(found),
+        Some(Err(error)) => {
             tracing::error!("offset by time: {error}");
             Err(ResponseError::KafkaStorageError)
         }
-        Err(_) => Err(ResponseError::KafkaStorageError),
+        None => Err(ResponseError::KafkaStorageError),
     }
 }

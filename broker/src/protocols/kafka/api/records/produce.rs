@@ -6,7 +6,7 @@ use crate::coordinator::transaction::verify::{Question, Unconfirmed};
 use crate::metadata::Topic;
 use crate::metadata::changes::Refused;
 use crate::partitions::find::{PartitionError, find_topic};
-use crate::partitions::produce::{Appending, ProduceError, Producing, WrongRecord};
+use crate::partitions::produce::{Appending, ProduceError, Producing, RequestBudget, WrongRecord};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::entries::{CONCURRENT_MAX, handle_all};
 use crate::protocols::kafka::api::topics::view::View;
@@ -138,6 +138,7 @@ fn propose(
         without_codec: (version < FIRST_WITH_ZSTD).then_some(Compression::Zstd),
         transaction: request.transactional_id.as_ref().map(question),
         trace: context.trace.as_deref(),
+        budget: RequestBudget::default(),
     };
     let has_valid_acks = matches!(request.acks, -1..=1);
     let mut topics = Vec::with_capacity(request.topic_data.len());
@@ -372,7 +373,9 @@ fn of_batch(error: &BatchError) -> ResponseError {
     match error {
         BatchError::Corrupt(_) => ResponseError::CorruptMessage,
         BatchError::Invalid(_) => ResponseError::InvalidRecord,
-        BatchError::TooLarge { .. } => ResponseError::MessageTooLarge,
+        BatchError::TooLarge { .. } | BatchError::DecompressedTooLarge { .. } => {
+            ResponseError::MessageTooLarge
+        }
         BatchError::Magic(0 | 1) => ResponseError::InvalidRecord,
         BatchError::Magic(_) => ResponseError::CorruptMessage,
         BatchError::Compression(_) => ResponseError::UnsupportedCompressionType,

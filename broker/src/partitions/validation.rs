@@ -1,0 +1,147 @@
+//! Validates the records of a produced batch against the format and the topic's settings, and
+//! rewrites the batch where the broker does not store it as sent.
+
+use crate::config::TopicConfig;
+use bytes::{Bytes, BytesMut};
+use tidelog_storage::batch::{
+    self, BatchError, BatchHeader, RecordSummary, UNCOMPRESSED_MAX, ValidatedRecords, rebuild,
+};
+
+/// The most invalid records that an error names; a small batch may hold millions.
+const NAMED_MAX: usize = 10_000;
+/// A batch may decompress to this multiple of `max.message.bytes`, or of 1 MiB if that is more.
+/// With default settings librdkafka is sure to decompress a third of 100 MB, and no more.
+const EXPANSION_MAX: usize = 30;
+
+/// Why the topic does not accept a batch.
+#[derive(Debug, thiserror::Error)]
+pub enum ValidationError {
+    #[error(transparent)]
+    Batch(#[from] BatchError),
+    /// The reason for the batch, and the index and reason of each invalid record.
+    #[error("{}", .0.text())]
+    Records(WrongRecord, Vec<(i32, WrongRecord)>),
+}
+
+/// Why the topic does not accept a well-formed record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum WrongRecord {
+    /// In a compacted topic.
+    Keyless,
+    TimestampFar {
+        timestamp: i64,
+    },
+}
+
+impl WrongRecord {
+    /// The message for the whole batch.
+    pub(super) fn text(self) -> String {
+        match self {
+            WrongRecord::Keyless => self.about_record().to_owned(),
+            WrongRecord::TimestampFar { timestamp } => {
+                format!("timestamp {timestamp} is too far from the broker's clock")
+            }
+        }
+    }
+
+    /// The message for one record.
+    pub fn about_record(self) -> &'static str {
+        match self {
+            WrongRecord::Keyless => "Compacted topic cannot accept message without key.",
+            WrongRecord::TimestampFar { .. } => "The timestamp is too far from the broker's clock.",
+        }
+    }
+}
+
+/// A batch as it is to be stored.
+pub struct Validated {
+    pub header: BatchHeader,
+    pub records: Bytes,
+}
+
+/// The largest decompressed size of a batch that the topic accepts.
+pub fn decompressed_bytes_max(config: &TopicConfig) -> usize {
+    let base = config.max_message_bytes.max(1 << 20);
+    base.saturating_mul(EXPANSION_MAX).min(UNCOMPRESSED_MAX)
+}
+
+/// Validates the records of a batch with a checked `header`, decompressing at most `max_bytes`.
+pub fn inspect(
+    header: &BatchHeader,
+    records: &[u8],
+    config: &TopicConfig,
+    now_ms: i64,
+    max_bytes: usize,
+) -> Result<ValidatedRecords, ValidationError> {
+    let mut wrong = Vec::new();
+    let summary = batch::validate_records(header, records, max_bytes, |record| {
+        if let Some(reason) = check_record(record, config, now_ms)
+            && wrong.len() < NAMED_MAX
+        {
+            wrong.push((record.index, reason));
+        }
+    })?;
+    if !wrong.is_empty() {
+        // As in Kafka, an invalid timestamp decides the error code of the batch.
+        let mut reasons = wrong.iter().map(|(_, reason)| *reason);
+        let reason = reasons.find(|reason| *reason != WrongRecord::Keyless);
+        let reason = reason.unwrap_or(WrongRecord::Keyless);
+        return Err(ValidationError::Records(reason, wrong));
+    }
+    Ok(summary)
+}
+
+/// The batch to store, given the `summary` from [`inspect`].
+///
+/// As in Kafka, the broker corrects offset deltas and the largest timestamp instead of rejecting
+/// them, because some clients do not set them. The checksum covers both, so this happens before the
+/// batch is proposed.
+pub fn prepare(
+    header: &BatchHeader,
+    records: &Bytes,
+    summary: ValidatedRecords,
+    config: &TopicConfig,
+    now_ms: i64,
+) -> Result<Validated, BatchError> {
+    let sent_codec = header.compression()?;
+    let codec = config.compression.unwrap_or(sent_codec);
+    let mut records = if !summary.has_consecutive_offsets {
+        rebuild::renumbered(records, codec)?.into()
+    } else if codec != sent_codec {
+        rebuild::recompressed(records, codec)?.into()
+    } else {
+        records.clone()
+    };
+    // A small batch in one codec may be a huge one in another.
+    let (bytes, max) = (records.len(), config.max_message_bytes);
+    if bytes > max {
+        return Err(BatchError::TooLarge { bytes, max });
+    }
+    if config.log_append_time {
+        let mut stamped = BytesMut::from(records);
+        batch::set_log_append_time(&mut stamped, now_ms);
+        records = stamped.freeze();
+    } else if header.is_log_append_time() || header.max_timestamp != summary.max_timestamp {
+        let mut corrected = BytesMut::from(records);
+        batch::set_create_time(&mut corrected);
+        batch::set_max_timestamp(&mut corrected, summary.max_timestamp);
+        records = corrected.freeze();
+    }
+    Ok(Validated {
+        header: BatchHeader::parse(&records)?,
+        records,
+    })
+}
+
+#[inline]
+fn check_record(record: RecordSummary, config: &TopicConfig, now_ms: i64) -> Option<WrongRecord> {
+    if config.compact && !record.has_key {
+        return Some(WrongRecord::Keyless);
+    }
+    let timestamp = record.timestamp;
+    let is_far = !config.log_append_time
+        && timestamp >= 0
+        && (timestamp.saturating_sub(now_ms) > config.timestamp_after_max_ms
+            || now_ms.saturating_sub(timestamp) > config.timestamp_before_max_ms);
+    is_far.then_some(WrongRecord::TimestampFar { timestamp })
+}
