@@ -68,6 +68,11 @@ impl Client {
     }
 }
 
+async fn advertises_telemetry(wire: &mut Wire) -> Result<bool> {
+    let apis = wire.call(&versions_request(), 4).await?.api_keys;
+    Ok(apis.iter().any(|api| matches!(api.api_key, 71 | 72)))
+}
+
 /// The subscriptions that a broker knows.
 pub(super) async fn names(wire: &mut Wire) -> Result<Vec<String>> {
     let listed = wire.call(&ListConfigResourcesRequest::default(), 0).await?;
@@ -89,7 +94,7 @@ async fn clients_send_what_subscriptions_want_and_it_is_shown() -> Result<()> {
         wire: Wire::connect(broker.kafka).await?,
         id: Uuid::nil(),
     };
-    client.wire.call(&versions_request(), 4).await?;
+    ensure!(!advertises_telemetry(&mut client.wire).await?);
     let answer = client.ask().await?;
     ensure!(!answer.client_instance_id.is_nil() && answer.requested_metrics.is_empty());
     ensure!(answer.push_interval_ms == 300_000 && answer.telemetry_max_bytes == 1 << 20);
@@ -122,6 +127,7 @@ async fn clients_send_what_subscriptions_want_and_it_is_shown() -> Result<()> {
     ensure!(names(&mut client.wire).await?.is_empty());
     admin.alter_configs(&lags, &changes, false).await?;
     ensure!(names(&mut client.wire).await? == ["lags"]);
+    ensure!(advertises_telemetry(&mut client.wire).await?);
     ensure!(admin.list_config_resources().await?.contains(&lags));
     let described = admin.describe_configs(&lags).await?;
     let described: Vec<_> = described

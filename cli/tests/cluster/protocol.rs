@@ -24,6 +24,7 @@ use kafka_protocol::messages::{
     ApiKey, ApiVersionsResponse, DescribeClusterRequest, MetadataRequest,
 };
 use kafka_protocol::protocol::StrBytes;
+use tidelog_client::{Admin, ClientConfig, ConfigChange, ConfigResource};
 use tidelog_proto_kafka::ApiVersionsRequest;
 use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, ClusterOptions};
@@ -58,6 +59,13 @@ impl Target {
             ..ClusterOptions::default()
         })
         .await?;
+        // The telemetry APIs are advertised only while there is a subscription.
+        let admin = Admin::new(ClientConfig::new(&cluster.bootstrap())).await?;
+        let subscription = ConfigResource::ClientMetrics("slow".to_owned());
+        let interval = ConfigChange::Set("interval.ms".to_owned(), "300000".to_owned());
+        admin
+            .alter_configs(&subscription, &[interval], false)
+            .await?;
         Ok(Self {
             broker: cluster.broker(1).kafka,
             is_ours: true,

@@ -8,10 +8,10 @@ use crate::protocols::kafka::api::served;
 use crate::protocols::kafka::wire::layout::{Layout, Shape};
 use crate::protocols::kafka::wire::reply::{Answer, Head};
 use kafka_protocol::error::ResponseError;
-use kafka_protocol::messages::ApiVersionsResponse;
 use kafka_protocol::messages::api_versions_response::{
     ApiVersion, FinalizedFeatureKey, SupportedFeatureKey,
 };
+use kafka_protocol::messages::{ApiKey, ApiVersionsResponse};
 use kafka_protocol::protocol::{Request, StrBytes};
 use tidelog_proto_kafka::ApiVersionsRequest;
 use tidelog_replication::BrokerId;
@@ -22,6 +22,11 @@ const FIRST_WITH_CLIENT: i16 = 3;
 const FIRST_WITH_LEVEL_ZERO: i16 = 4;
 /// Id of no broker.
 const NOBODY: i32 = -1;
+/// The APIs of KIP-714.
+const TELEMETRY: [i16; 2] = [
+    ApiKey::GetTelemetrySubscriptions as i16,
+    ApiKey::PushTelemetry as i16,
+];
 
 impl Layout for ApiVersionsRequest {
     const LAYOUT: Shape = Self::TABLE.shape;
@@ -62,7 +67,16 @@ fn answer(
     if is_misrouted(request, id, image) {
         return refused(ResponseError::RebootstrapRequired);
     }
-    with_features(response(0, None), version, image)
+    let is_advertised = |key: i16| !TELEMETRY.contains(&key) || wants_client_metrics(image);
+    with_features(response(0, is_advertised), version, image)
+}
+
+/// As in Kafka, the telemetry APIs are advertised only where metrics are wanted: librdkafka logs a
+/// line for each client that uses them.
+fn wants_client_metrics(image: &MetadataImage) -> bool {
+    image
+        .kept_client_metrics()
+        .is_some_and(|all| !all.is_empty())
 }
 
 /// Whether the client means another broker, which had this address before.
@@ -124,10 +138,10 @@ fn with_features(
         .with_finalized_features_epoch(image.features_epoch)
 }
 
-fn response(error_code: i16, only: Option<i16>) -> ApiVersionsResponse {
+fn response(error_code: i16, is_advertised: impl Fn(i16) -> bool) -> ApiVersionsResponse {
     let keys = served::all()
         .iter()
-        .filter(|api| only.is_none_or(|only| only == api.key))
+        .filter(|api| is_advertised(api.key))
         .map(|api| {
             ApiVersion::default()
                 .with_api_key(api.key)
@@ -143,8 +157,7 @@ fn response(error_code: i16, only: Option<i16>) -> ApiVersionsResponse {
 
 /// The answer to a version that is not served: the versions of this API alone, as in Kafka.
 pub fn unsupported() -> ApiVersionsResponse {
-    response(
-        ResponseError::UnsupportedVersion.code(),
-        Some(ApiVersionsRequest::KEY),
-    )
+    response(ResponseError::UnsupportedVersion.code(), |key| {
+        key == ApiVersionsRequest::KEY
+    })
 }

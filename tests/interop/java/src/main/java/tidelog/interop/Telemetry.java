@@ -1,5 +1,7 @@
 package tidelog.interop;
 
+import java.io.DataInputStream;
+import java.net.Socket;
 import java.net.URI;
 import java.net.http.HttpClient;
 import java.net.http.HttpRequest;
@@ -46,6 +48,9 @@ public final class Telemetry {
         ConfigResource all = new ConfigResource(ConfigResource.Type.CLIENT_METRICS, "interop");
         try (Admin admin = Admin.create(Map.of("bootstrap.servers", args[0]))) {
             alter(admin, all, OpType.SET);
+            for (String broker : args[0].split(",")) {
+                until(() -> advertisesTelemetry(broker));
+            }
             new Telemetry(args[0]).check(args[0]);
             alter(admin, all, OpType.DELETE);
         }
@@ -57,6 +62,24 @@ public final class Telemetry {
             new AlterConfigOp(new ConfigEntry("metrics", "*"), type),
             new AlterConfigOp(new ConfigEntry("interval.ms", "500"), type));
         admin.incrementalAlterConfigs(Map.of(resource, changes)).all().get();
+    }
+
+    /** Sends ApiVersions v0, and looks for GetTelemetrySubscriptions in the response. */
+    private static boolean advertisesTelemetry(String broker) throws Exception {
+        int colon = broker.lastIndexOf(':');
+        try (Socket socket = new Socket(broker.substring(0, colon), Integer.parseInt(broker.substring(colon + 1)))) {
+            socket.getOutputStream().write(new byte[] {0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0, 0});
+            DataInputStream response = new DataInputStream(socket.getInputStream());
+            // The size, the correlation ID and the error code.
+            response.readNBytes(10);
+            for (int apis = response.readInt(); apis > 0; apis--) {
+                if (response.readShort() == 71) {
+                    return true;
+                }
+                response.readInt();
+            }
+            return false;
+        }
     }
 
     private void check(String bootstrap) throws Exception {
