@@ -15,7 +15,7 @@ use clap::{ColorChoice, CommandFactory, FromArgMatches, Parser, Subcommand};
 use std::process::ExitCode;
 use tidelog_commands::{
     acl, arguments, bench, broker, cluster, color, completion, consume, group, help, produce,
-    profile, queue, quota, topic, txn, unknown, user,
+    profile, queue, quota, token, topic, txn, unknown, user,
 };
 
 // Thousands of partitions mean millions of small allocations: jemalloc keeps them a third smaller.
@@ -74,6 +74,8 @@ enum Command {
     Profile(profile::Manage),
     /// List, add and remove users, and change their passwords
     User(user::User),
+    /// Create, list, renew and expire delegation tokens
+    Token(token::Token),
     /// Say who may do what, and test it
     Acl(acl::Acl),
     /// Limit how much users, clients and addresses may ask of a broker
@@ -147,6 +149,7 @@ fn main() -> ExitCode {
         Command::Txn(txn) => txn.run(),
         Command::Cluster(cluster) => cluster.run(),
         Command::User(user) => user.run(),
+        Command::Token(token) => token.run(),
         Command::Acl(acl) => acl.run(),
         Command::Quota(quota) => quota.run(),
         Command::Cert(cert) => cert.run(),

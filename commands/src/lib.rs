@@ -28,6 +28,7 @@ pub mod quota;
 mod refused;
 mod settings;
 mod synonyms;
+pub mod token;
 pub mod topic;
 pub mod txn;
 pub mod unknown;

@@ -22,14 +22,14 @@ use super::RECOVERY_LIMIT;
 const SESSION_MS: u64 = 1_400;
 
 /// A broker with two listeners: at one everybody is a super user, at the other people log in.
-struct Doors {
-    cluster: Cluster,
-    login: String,
+pub(super) struct Doors {
+    pub(super) cluster: Cluster,
+    pub(super) login: String,
     folder: TempDir,
 }
 
 impl Doors {
-    async fn open() -> Result<Doors> {
+    pub(super) async fn open() -> Result<Doors> {
         let settings = [
             (
                 "authorizer.class.name",
@@ -53,6 +53,7 @@ impl Doors {
         let after = format!(
             "listeners = 'PLAINTEXT://{},SASL_PLAINTEXT://{login}'\n\
              sasl.enabled.mechanisms = 'PLAIN,SCRAM-SHA-256,SCRAM-SHA-512'\n\
+             delegation.token.secret.key = 'a secret of the tests'\n\
              connections.max.reauth.ms = {SESSION_MS}\n",
             broker.kafka
         );
@@ -82,7 +83,7 @@ impl Doors {
     }
 
     /// What a super user's command prints that must succeed.
-    fn root(&self, args: &[&str], input: &str) -> Result<String> {
+    pub(super) fn root(&self, args: &[&str], input: &str) -> Result<String> {
         let output = self.tidelog(&self.cluster.bootstrap(), args, input)?;
         succeeded(args, output)
     }
@@ -99,7 +100,13 @@ impl Doors {
     }
 
     /// A command of somebody who logs in.
-    fn user(&self, name: &str, password: &str, args: &[&str], input: &str) -> Result<Output> {
+    pub(super) fn user(
+        &self,
+        name: &str,
+        password: &str,
+        args: &[&str],
+        input: &str,
+    ) -> Result<Output> {
         let file = self.folder.path().join(name);
         fs::write(&file, password)?;
         let file = file.display().to_string();
@@ -108,13 +115,13 @@ impl Doors {
     }
 }
 
-fn succeeded(args: &[&str], output: Output) -> Result<String> {
+pub(super) fn succeeded(args: &[&str], output: Output) -> Result<String> {
     let told = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "{args:?}: {told}");
     Ok(String::from_utf8(output.stdout)?)
 }
 
-fn refused(args: &[&str], output: Output) -> Result<String> {
+pub(super) fn refused(args: &[&str], output: Output) -> Result<String> {
     ensure!(!output.status.success(), "{args:?} succeeded");
     Ok(String::from_utf8(output.stderr)?)
 }

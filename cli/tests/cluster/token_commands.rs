@@ -1,1 +1,60 @@
 //! `tidelog token`: delegation tokens from the command line.
+
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+use tidelog_client::{Admin, ClientConfig, Sasl, ScramHash};
+use tidelog_tests::wait;
+
+use super::RECOVERY_LIMIT;
+use super::access_commands::{Doors, refused, succeeded};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tokens_are_created_listed_renewed_and_expired() -> Result<()> {
+    let doors = Doors::open().await?;
+    doors.root(&["user", "add", "ann"], "a secret")?;
+    doors.root(&["user", "add", "bob"], "a secret")?;
+    let run = |user: &str, args: &[&str]| doors.user(user, "a secret", args, "");
+    let as_ann = |args: &[&str]| succeeded(args, run("ann", args)?);
+    let as_json = |args: &[&str]| -> Result<Value> {
+        Ok(serde_json::from_str(&as_ann(
+            &[args, &["--output", "json"]].concat(),
+        )?)?)
+    };
+    let token = as_json(&[
+        "token",
+        "create",
+        "--renewer",
+        "cid",
+        "--max-lifetime",
+        "3d",
+    ])?;
+    let id = token["id"].as_str().context("an ID")?;
+    let secret = token["secret"].as_str().context("a secret")?;
+    let issued_ms = token["issued_ms"].as_i64().context("a time")?;
+    ensure!(
+        token["renewable_until_ms"] == issued_ms + 3 * 86_400_000,
+        "{token}"
+    );
+
+    let root = Admin::new(ClientConfig::new(&doors.cluster.bootstrap())).await?;
+    let hmac = root.describe_delegation_tokens(None).await?.remove(0).hmac;
+    let sasl = Sasl::delegation_token(ScramHash::Sha256, id, &hmac);
+    ensure!(matches!(&sasl, Sasl::DelegationToken { password, .. } if password == secret));
+    let client = ClientConfig::new(&doors.login).with_sasl(sasl);
+    Admin::new(client.clone()).await?.describe_cluster().await?;
+    let listed = as_ann(&["token", "list"])?;
+    ensure!(listed.contains(id) && listed.contains("cid") && !listed.contains(secret));
+
+    let renewed = as_json(&["token", "renew", id, "--period", "2d"])?;
+    ensure!(renewed["expires_ms"].as_i64() >= Some(issued_ms + 2 * 86_400_000));
+    let expire = ["token", "expire", id];
+    let error = refused(&expire, run("bob", &expire)?)?;
+    ensure!(error.contains("there is no delegation token"), "{error}");
+    ensure!(as_ann(&expire)?.contains("expired"));
+    wait::until("the token is rejected", RECOVERY_LIMIT, async || {
+        Ok(Admin::new(client.clone()).await.err())
+    })
+    .await?;
+    ensure!(!as_ann(&["token", "list"])?.contains(id));
+    Ok(())
+}
