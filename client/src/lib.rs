@@ -45,12 +45,13 @@ pub(crate) use async_recursion::async_recursion as boxed;
 
 pub use admin::{
     Admin, ApiRange, ClusterInfo, ConfigChange, ConfigEntry, ConfigExplained, ConfigResource,
-    ConfigSource, DelegationToken, Election, Excerpt, Feature, GroupDescription, GroupGlance,
-    GroupListing, GroupMember, MetadataQuorum, NameFilter, NamePattern, NewDelegationToken,
-    NewTopic, Operation, PartitionContents, PartitionProducer, QueueRecords, QueueStatus,
-    QuorumReplica, Quota, QuotaEntity, QuotaName, Reassignment, ReplicaOnDisk, ResourceKind, Rule,
-    RuleFilter, ScramCredential, ScramUser, ShareGroupProgress, StoredBatch, StreamsTask,
-    TopicReader, TransactionDescription, TransactionFilters, TransactionListing,
+    ConfigSource, DelegationToken, Election, Excerpt, ExportedCredential, Feature,
+    GroupDescription, GroupGlance, GroupListing, GroupMember, MetadataQuorum, NameFilter,
+    NamePattern, NewDelegationToken, NewTopic, Operation, PartitionContents, PartitionProducer,
+    QueueRecords, QueueStatus, QuorumReplica, Quota, QuotaEntity, QuotaName, Reassignment,
+    ReplicaOnDisk, ResourceKind, Rule, RuleFilter, ScramCredential, ScramUser, ShareGroupProgress,
+    StoredBatch, StreamsTask, TopicReader, TransactionDescription, TransactionFilters,
+    TransactionListing,
 };
 pub use config::ClientConfig;
 pub use connector::{ByteStream, Connector};

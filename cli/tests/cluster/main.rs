@@ -2,6 +2,7 @@
 
 mod access_commands;
 mod backup;
+mod backup_contents;
 mod bad_input;
 mod balance;
 mod catch_up;

@@ -11,6 +11,7 @@
 mod brokers;
 mod configs;
 mod contents;
+mod credential_export;
 mod elections;
 mod features;
 mod glances;
@@ -32,6 +33,7 @@ mod users;
 
 pub use brokers::ApiRange;
 pub use contents::PartitionContents;
+pub use credential_export::ExportedCredential;
 pub use elections::Election;
 pub use features::Feature;
 pub use glances::GroupGlance;

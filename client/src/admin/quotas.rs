@@ -57,7 +57,7 @@ impl QuotaEntity {
     }
 
     /// Kafka's names of the parts that there are, each with its name; None is the default.
-    fn parts(&self) -> impl Iterator<Item = (&'static str, Option<&str>)> {
+    pub fn parts(&self) -> impl Iterator<Item = (&'static str, Option<&str>)> {
         let parts = [
             (USER, &self.user),
             (CLIENT_ID, &self.client_id),

@@ -33,7 +33,8 @@ macro_rules! numbered {
         }
 
         impl $name {
-            fn of(number: i8) -> $name {
+            /// The value with this number in Kafka's protocol.
+            pub fn of(number: i8) -> $name {
                 match number {
                     $($number => $name::$variant,)*
                     other => $name::Other(other),

@@ -51,7 +51,7 @@ pub struct ScramUser {
     pub credentials: Vec<ScramCredential>,
 }
 
-fn number(hash: ScramHash) -> i8 {
+pub(super) fn number(hash: ScramHash) -> i8 {
     match hash {
         ScramHash::Sha256 => 1,
         ScramHash::Sha512 => 2,
@@ -59,7 +59,7 @@ fn number(hash: ScramHash) -> i8 {
 }
 
 /// None for mechanisms that this client does not speak.
-fn hash(number: i8) -> Option<ScramHash> {
+pub(super) fn hash(number: i8) -> Option<ScramHash> {
     [ScramHash::Sha256, ScramHash::Sha512]
         .into_iter()
         .find(|hash| self::number(*hash) == number)
@@ -137,8 +137,8 @@ impl Admin {
         self.alter_user(what, &request).await
     }
 
-    /// Takes a user's password for one mechanism away; who has none left cannot log in. Connections
-    /// that are open stay so.
+    /// Takes a user's password for one mechanism away; a user without any cannot authenticate, and
+    /// Tidelog's brokers close its connections.
     ///
     /// # Errors
     /// [`ErrorCode::RESOURCE_NOT_FOUND`] when there is none; after a lost connection that may be
@@ -153,7 +153,7 @@ impl Admin {
         self.alter_user(what, &request).await
     }
 
-    async fn alter_user(
+    pub(super) async fn alter_user(
         &self,
         what: String,
         request: &AlterUserScramCredentialsRequest,

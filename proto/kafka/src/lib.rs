@@ -21,6 +21,7 @@ pub mod describe_log_dirs;
 pub mod describe_share_group_offsets;
 pub mod offset_commit;
 pub mod offset_fetch;
+pub mod scram_keys;
 pub mod share_acknowledge;
 pub mod share_fetch;
 pub mod streams_group_describe;

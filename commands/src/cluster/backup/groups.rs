@@ -1,12 +1,11 @@
 //! The groups of a backup: which offsets and settings a restore writes, without overwriting any.
 
 use super::manifest::{GroupEntry, Manifest};
-use anyhow::{Context, Result, bail, ensure};
-use std::collections::{BTreeMap, HashMap};
+use super::queues;
+use super::translate::NewOffsets;
+use anyhow::{Result, bail, ensure};
+use std::collections::BTreeMap;
 use tidelog_client::{Admin, ConfigChange, ConfigResource, ConfigSource, TopicPartition};
-
-/// For each partition with committed offsets: the offset in the restored topic by the old offset.
-pub type NewOffsets = HashMap<(String, i32), BTreeMap<i64, i64>>;
 
 /// What a restore writes for one group.
 pub struct GroupPlan<'a> {
@@ -39,7 +38,7 @@ pub async fn plan<'a>(
             continue;
         }
         let exists = listed.iter().any(|group| group.group_id == *name);
-        if exists && !entry.offsets.is_empty() {
+        if exists && entry.has_progress() {
             check_offsets_can_be_written(entry, admin).await?;
         }
         let mut with_settings = !entry.configs.is_empty();
@@ -47,7 +46,7 @@ pub async fn plan<'a>(
             eprintln!("tidelog: group {name:?} exists and keeps its settings");
             with_settings = false;
         }
-        if with_settings || !entry.offsets.is_empty() {
+        if with_settings || entry.has_progress() {
             plans.push(GroupPlan {
                 entry,
                 with_settings,
@@ -90,17 +89,17 @@ impl GroupPlan<'_> {
         let group = self.entry;
         let mut offsets = BTreeMap::new();
         for committed in &group.offsets {
-            let of = moved.get(&(committed.topic.clone(), committed.partition));
-            let new = of.and_then(|of| of.get(&committed.offset));
-            let new =
-                new.with_context(|| format!("topic {:?} is not in the backup", committed.topic))?;
+            let new = moved.get(&committed.topic, committed.partition, committed.offset)?;
             offsets.insert(
                 TopicPartition::new(&*committed.topic, committed.partition),
-                *new,
+                new,
             );
         }
         if !offsets.is_empty() {
             admin.alter_group_offsets(&group.group, &offsets).await?;
+        }
+        if !group.queue.is_empty() {
+            queues::restore(admin, group, moved).await?;
         }
         if self.with_settings {
             let set =

@@ -1,9 +1,11 @@
 //! `manifest.json`: what is in a backup. It is written last, so that a folder without it is
 //! unfinished.
 
+use super::access::Access;
+use super::private;
 use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
@@ -26,6 +28,9 @@ pub struct Manifest {
     /// Settings changed at run time, by broker id; those of all brokers under `""`.
     pub broker_configs: BTreeMap<String, Configs>,
     pub groups: Vec<GroupEntry>,
+    /// Empty in a backup of selected topics.
+    #[serde(default)]
+    pub access: Access,
 }
 
 pub type Configs = BTreeMap<String, String>;
@@ -58,6 +63,20 @@ pub struct GroupEntry {
     pub group: String,
     pub configs: Configs,
     pub offsets: Vec<OffsetEntry>,
+    /// The progress of a share group.
+    #[serde(default)]
+    pub queue: Vec<QueueEntry>,
+}
+
+/// The jobs of one partition that a queue has not finished.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub struct QueueEntry {
+    pub topic: String,
+    pub partition: i32,
+    /// All jobs from this offset on.
+    pub next: i64,
+    /// Single jobs before it, in order.
+    pub unfinished: Vec<i64>,
 }
 
 /// The next record a group wants, as the backed-up cluster counted; not beyond the partition's end.
@@ -78,7 +97,41 @@ impl Manifest {
             topics: Vec::new(),
             broker_configs: BTreeMap::new(),
             groups: Vec::new(),
+            access: Access::default(),
         }
+    }
+
+    /// Removes all other topics, and the groups that have no progress in the named ones.
+    pub fn select(&mut self, topics: &[String]) -> Result<()> {
+        for name in topics {
+            let is_there = self.topics.iter().any(|topic| topic.name == *name);
+            ensure!(is_there, "the backup has no topic {name:?}");
+        }
+        self.topics.retain(|topic| topics.contains(&topic.name));
+        self.groups.retain_mut(|group| {
+            group.offsets.retain(|entry| topics.contains(&entry.topic));
+            group.queue.retain(|entry| topics.contains(&entry.topic));
+            group.has_progress()
+        });
+        Ok(())
+    }
+
+    /// The offsets of all groups and queues, by topic and partition.
+    pub fn group_offsets(&self) -> HashMap<(&str, i32), Vec<i64>> {
+        let mut offsets: HashMap<_, Vec<i64>> = HashMap::new();
+        for group in &self.groups {
+            for entry in &group.offsets {
+                let of_partition = offsets.entry((&*entry.topic, entry.partition));
+                of_partition.or_default().push(entry.offset);
+            }
+            for entry in &group.queue {
+                let of_partition = offsets.entry((&*entry.topic, entry.partition));
+                of_partition
+                    .or_default()
+                    .extend(entry.unfinished.iter().chain([&entry.next]));
+            }
+        }
+        offsets
     }
 
     /// Writes it and its checksum into `folder`, and makes both durable.
@@ -87,7 +140,7 @@ impl Manifest {
         let checksum = format!("{:08x}\n", crc32fast::hash(&text));
         for (name, bytes) in [(CHECKSUM_NAME, checksum.as_bytes()), (NAME, &text)] {
             let path = folder.join(name);
-            let written = File::create(&path).and_then(|mut file| {
+            let written = private::create_file(&path).and_then(|mut file| {
                 file.write_all(bytes)?;
                 file.sync_all()
             });
@@ -137,6 +190,12 @@ impl Manifest {
             }
         }
         Ok(manifest)
+    }
+}
+
+impl GroupEntry {
+    pub fn has_progress(&self) -> bool {
+        !self.offsets.is_empty() || !self.queue.is_empty()
     }
 }
 
@@ -217,6 +276,16 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let manifest = written(folder.path());
         assert_eq!(Manifest::read(folder.path()).unwrap(), manifest);
+    }
+
+    #[test]
+    fn a_manifest_without_access_and_queues_is_read() {
+        let text = r#"{"format": "tidelog-backup", "version": 1, "taken_ms": 7, "cluster_id": "id",
+            "topics": [], "broker_configs": {},
+            "groups": [{"group": "g", "configs": {}, "offsets": []}]}"#;
+        let manifest: Manifest = serde_json::from_str(text).unwrap();
+        assert_eq!(manifest.access, Access::default());
+        assert_eq!(manifest.groups[0].queue, []);
     }
 
     #[test]

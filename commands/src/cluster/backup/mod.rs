@@ -1,16 +1,19 @@
-//! `tidelog cluster backup` and `restore`: topics with their records and settings, settings of
-//! brokers and groups, and committed offsets, in a folder.
+//! `tidelog cluster backup` and `restore`: topics with their records and settings, the settings of
+//! brokers and groups, committed offsets, queue progress, users, ACLs and quotas, in a folder.
 //!
-//! The rooms: [`manifest`] is what the folder says of itself, with a checksum of every file;
-//! [`records`] the format of a partition's file; [`take`] makes a backup, [`restore`] brings it
-//! into a cluster, [`translate`] finds the offsets of a log whose numbers have changed.
-//! [`broker_settings`], [`groups`] and [`limits`] decide which settings and offsets a restore writes.
-//! Only the Kafka protocol is spoken, so that it works with Apache Kafka as well.
+//! [`manifest`] describes the folder, with a checksum of every file, and [`records`] is the format of
+//! a partition's file. [`take`] writes a backup and [`restore`] brings it into a cluster, where
+//! [`translate`] finds the new offsets. [`access`], [`broker_settings`], [`groups`], [`queues`] and
+//! [`limits`] decide what else a restore writes. Both commands use the Kafka protocol, so they also
+//! work with Apache Kafka, except for users.
 
+mod access;
 mod broker_settings;
 mod groups;
 mod limits;
 mod manifest;
+mod private;
+mod queues;
 mod records;
 mod restore;
 mod take;

@@ -1,6 +1,7 @@
 //! The file of a partition: records in order, each a protobuf message behind its length (varint).
 
 use super::manifest::PartitionEntry;
+use super::private;
 use anyhow::{Context, Result, ensure};
 use bytes::{Buf, Bytes};
 use prost::Message;
@@ -46,7 +47,7 @@ impl RecordsWriter {
     /// `file` is relative to `folder`.
     pub fn create(folder: &Path, file: String) -> Result<RecordsWriter> {
         let path = folder.join(&file);
-        let out = File::create_new(&path).with_context(|| path.display().to_string())?;
+        let out = private::create_file(&path).with_context(|| path.display().to_string())?;
         Ok(RecordsWriter {
             path,
             file,

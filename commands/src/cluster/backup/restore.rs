@@ -1,16 +1,18 @@
 //! `tidelog cluster restore`.
 
+use super::access::{AccessCounts, AccessPlan};
 use super::broker_settings::{self, BrokerSetting};
-use super::groups::{self, NewOffsets};
+use super::groups;
 use super::limits::Limits;
 use super::manifest::{Manifest, TopicEntry};
 use super::records::RecordsReader;
-use super::translate::Translation;
+use super::translate::{NewOffsets, Translation};
 use crate::output::Target;
 use crate::progress::ProgressLine;
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use serde_json::json;
+use std::collections::HashMap;
 use std::io::Write;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -27,10 +29,13 @@ pub struct Restore {
     /// Only check the backup and whether the cluster could take it
     #[arg(long)]
     dry_run: bool,
-    /// The cluster may have topics, though none of those in the backup; the settings of brokers
-    /// and of existing groups are not changed
+    /// The cluster may have topics, though none of those in the backup; users, ACLs, quotas and
+    /// the settings of brokers and of existing groups are not changed
     #[arg(long)]
     beside: bool,
+    /// Restore only this topic, as with --beside; may be given several times
+    #[arg(long, value_name = "NAME")]
+    topic: Vec<String>,
     /// Replicas of each partition, instead of as many as there were
     #[arg(long, value_name = "N")]
     replication_factor: Option<i16>,
@@ -45,16 +50,25 @@ struct Summary {
     groups: usize,
     records: u64,
     broker_settings: Vec<BrokerSetting>,
+    access: AccessCounts,
 }
 
 impl Restore {
     pub async fn run(&self, target: &Target, admin: &Admin) -> Result<()> {
         let mut manifest = Manifest::read(&self.dir)?;
-        if self.beside {
+        if !self.topic.is_empty() {
+            manifest.select(&self.topic)?;
+        }
+        if self.is_partial() {
             broker_settings::copy_defaults_to_topics(&mut manifest);
         }
         self.check_target(&manifest, admin).await?;
-        let groups = groups::plan(&manifest, admin, &self.skip_group, self.beside).await?;
+        let groups = groups::plan(&manifest, admin, &self.skip_group, self.is_partial()).await?;
+        let access = if self.is_partial() {
+            AccessPlan::default()
+        } else {
+            manifest.access.plan(admin).await?
+        };
         let broker_settings = self.broker_settings(&manifest, admin).await?;
         if !target.json() {
             // At once, because they stay in effect if a later step fails.
@@ -65,20 +79,27 @@ impl Restore {
         }
         let mut records = 0;
         if !self.dry_run {
-            let mut moved = NewOffsets::new();
+            let mut moved = NewOffsets::default();
             records = self.topics(&manifest, target, admin, &mut moved).await?;
             for group in &groups {
                 let restored = group.restore(admin, &moved).await;
                 restored.with_context(|| format!("group {:?}", group.entry.group))?;
             }
+            access.apply(admin).await?;
         }
         let summary = Summary {
             topics: manifest.topics.len(),
             groups: groups.len(),
             records,
             broker_settings,
+            access: access.counts(),
         };
         self.report(&summary, target.json())
+    }
+
+    /// Whether the cluster may be in use, so that only the restored topics and their groups change.
+    fn is_partial(&self) -> bool {
+        self.beside || !self.topic.is_empty()
     }
 
     /// Applies the backup's broker settings and returns them. With `--beside` none is applied,
@@ -89,12 +110,12 @@ impl Restore {
         admin: &Admin,
     ) -> Result<Vec<BrokerSetting>> {
         let settings = broker_settings::in_backup(manifest);
-        if !self.beside {
+        if !self.is_partial() {
             return broker_settings::apply(settings, admin, self.dry_run).await;
         }
         for setting in settings {
             eprintln!(
-                "tidelog: --beside does not change broker settings; the backup has {setting}"
+                "tidelog: --beside and --topic do not change broker settings; the backup has {setting}"
             );
         }
         Ok(Vec::new())
@@ -114,6 +135,7 @@ impl Restore {
         let default_producer = connect(ProducerConfig::default()).await?;
         let progress = ProgressLine::new();
         let count = manifest.topics.len();
+        let wanted = manifest.group_offsets();
         let mut records = 0;
         for (index, topic) in manifest.topics.iter().enumerate() {
             let name = &topic.name;
@@ -127,7 +149,7 @@ impl Restore {
             };
             let producer = own_producer.as_ref().unwrap_or(&default_producer);
             let restored = self
-                .topic(topic, &limits, manifest, admin, producer, moved)
+                .topic(topic, &limits, &wanted, admin, producer, moved)
                 .await;
             records += restored.with_context(|| format!("topic {name:?}"))?;
             if let Some(producer) = own_producer {
@@ -146,7 +168,7 @@ impl Restore {
             if manifest.topics.iter().any(|t| t.name == *name) {
                 bail!("the cluster has topic {name:?} already; nothing is restored over it");
             }
-            if !topic.internal && !self.beside {
+            if !topic.internal && !self.is_partial() {
                 bail!(
                     "the cluster is not empty: it has topic {name:?}; --beside restores what is \
                      missing beside it"
@@ -161,7 +183,7 @@ impl Restore {
         &self,
         topic: &TopicEntry,
         limits: &Limits,
-        manifest: &Manifest,
+        wanted: &HashMap<(&str, i32), Vec<i64>>,
         admin: &Admin,
         producer: &Producer,
         moved: &mut NewOffsets,
@@ -181,9 +203,8 @@ impl Restore {
         admin.create_topic(&new, false).await?;
         let name: Arc<str> = topic.name.as_str().into();
         for (partition, entry) in (0..).zip(&topic.partitions) {
-            let offsets = manifest.groups.iter().flat_map(|group| &group.offsets);
-            let here = offsets.filter(|o| o.topic == topic.name && o.partition == partition);
-            let mut translation = Translation::new(here.map(|o| o.offset));
+            let wanted = wanted.get(&(&*topic.name, partition));
+            let mut translation = Translation::new(wanted.into_iter().flatten().copied());
             let mut reader = RecordsReader::open(&self.dir, entry)?;
             while let Some((offset, mut record)) = reader.next()? {
                 translation.record(offset);
@@ -191,7 +212,7 @@ impl Restore {
                 record.partition = Some(partition);
                 producer.send(record).await?;
             }
-            moved.insert((topic.name.clone(), partition), translation.finish());
+            moved.insert(&topic.name, partition, translation);
         }
         producer.flush().await?;
         check_ends(topic, admin).await?;
@@ -207,22 +228,24 @@ impl Restore {
 
     fn report(&self, summary: &Summary, json: bool) -> Result<()> {
         let (topics, groups, records) = (summary.topics, summary.groups, summary.records);
+        let (access, suffix) = (&summary.access, summary.access.suffix());
         let mut out = std::io::stdout().lock();
         if json {
             let line = json!({
                 "topics": topics, "groups": groups, "records": records, "dry_run": self.dry_run,
-                "broker_settings": summary.broker_settings,
+                "broker_settings": summary.broker_settings, "users": access.users,
+                "acls": access.acls, "quotas": access.quotas, "missing": access.missing,
             });
             writeln!(out, "{line}")?;
         } else if self.dry_run {
             writeln!(
                 out,
-                "the backup is whole; {topics} topics and {groups} groups can be restored"
+                "the backup is whole; {topics} topics and {groups} groups can be restored{suffix}"
             )?;
         } else {
             writeln!(
                 out,
-                "restored {topics} topics, {records} records, {groups} groups"
+                "restored {topics} topics, {records} records, {groups} groups{suffix}"
             )?;
         }
         Ok(())

@@ -1,7 +1,9 @@
 //! `tidelog cluster backup`.
 
+use super::access::Access;
 use super::manifest::{Configs, GroupEntry, Manifest, OffsetEntry, TopicEntry};
 use super::records::RecordsWriter;
+use super::{private, queues};
 use crate::output::Target;
 use crate::progress::ProgressLine;
 use anyhow::{Context, Result, bail, ensure};
@@ -18,13 +20,14 @@ use tidelog_client::{
     OffsetReset, StartPosition, TopicInfo,
 };
 
-/// Copies topics, settings and committed offsets into a folder.
+/// Copies topics, settings, offsets, queue progress, users, ACLs and quotas into a folder.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  tidelog cluster backup /backups/monday --topic orders")]
 pub struct Backup {
     /// Folder to write to; made by this command, or empty
     dir: PathBuf,
-    /// A topic to copy; may be given several times. Without it all but the internal ones
+    /// A topic to copy; may be given several times. Without it all but the internal ones, and
+    /// users, ACLs and quotas
     #[arg(long, value_name = "NAME")]
     topic: Vec<String>,
 }
@@ -46,6 +49,9 @@ impl Backup {
         manifest.groups = groups(admin, &topics).await?;
         let brokers: Vec<i32> = cluster.brokers.iter().map(|broker| broker.id).collect();
         manifest.broker_configs = broker_configs(admin, &brokers).await?;
+        if self.topic.is_empty() {
+            manifest.access = Access::read(admin).await?;
+        }
         let client = target.client()?;
         let cuts = cuts(&client, &topics).await?;
         let progress = ProgressLine::new();
@@ -94,7 +100,7 @@ impl Backup {
     ) -> Result<TopicEntry> {
         // Names of topics may be longer than those of files.
         let folder = format!("topic-{index:05}");
-        fs::create_dir(self.dir.join(&folder))?;
+        private::create_dir(&self.dir.join(&folder))?;
         let mut writers = Vec::with_capacity(topic.partitions.len());
         let mut left = HashMap::new();
         let mut starts = Vec::new();
@@ -140,21 +146,24 @@ impl Backup {
         let partitions = || manifest.topics.iter().flat_map(|t| &t.partitions);
         let records: u64 = partitions().map(|p| p.records).sum();
         let bytes: u64 = partitions().map(|p| p.bytes).sum();
+        let access = manifest.access.counts();
         let mut out = std::io::stdout().lock();
         if json {
             let line = json!({
                 "folder": self.dir, "topics": manifest.topics.len(),
                 "partitions": partitions().count(), "records": records, "bytes": bytes,
-                "groups": manifest.groups.len(),
+                "groups": manifest.groups.len(), "users": access.users, "acls": access.acls,
+                "quotas": access.quotas, "missing": access.missing,
             });
             writeln!(out, "{line}")?;
         } else {
             writeln!(
                 out,
-                "backed up {} topics, {} partitions, {records} records, {bytes} bytes, {} groups",
+                "backed up {} topics, {} partitions, {records} records, {bytes} bytes, {} groups{}",
                 manifest.topics.len(),
                 partitions().count(),
-                manifest.groups.len()
+                manifest.groups.len(),
+                access.suffix()
             )?;
         }
         Ok(())
@@ -169,7 +178,7 @@ fn reader() -> ConsumerConfig {
 
 fn make_empty(dir: &Path) -> Result<()> {
     let shown = dir.display();
-    fs::create_dir_all(dir).with_context(|| shown.to_string())?;
+    private::create_dir(dir).with_context(|| shown.to_string())?;
     let mut entries = fs::read_dir(dir).with_context(|| shown.to_string())?;
     if entries.next().is_some() {
         bail!("{shown} is not empty; a backup goes into a folder of its own");
@@ -227,7 +236,7 @@ async fn broker_configs(admin: &Admin, brokers: &[i32]) -> Result<BTreeMap<Strin
     Ok(all)
 }
 
-/// What groups have committed for `topics`, and the groups' own settings.
+/// The progress of groups and queues in `topics`, and the groups' own settings.
 async fn groups(admin: &Admin, topics: &[Arc<TopicInfo>]) -> Result<Vec<GroupEntry>> {
     let mut groups = Vec::new();
     for listing in admin.list_groups().await? {
@@ -246,11 +255,17 @@ async fn groups(admin: &Admin, topics: &[Arc<TopicInfo>]) -> Result<Vec<GroupEnt
         // Brokers older than settings of groups refuse the question.
         let configs = set_for(admin, &resource, ConfigSource::Group).await;
         let configs = configs.unwrap_or_default();
-        if !offsets.is_empty() || !configs.is_empty() {
+        let mut queue = Vec::new();
+        if listing.kind.eq_ignore_ascii_case("share") {
+            let read = queues::read(admin, &group, topics).await;
+            queue = read.with_context(|| format!("queue {group:?}"))?;
+        }
+        if !offsets.is_empty() || !queue.is_empty() || !configs.is_empty() {
             groups.push(GroupEntry {
                 group,
                 configs,
                 offsets,
+                queue,
             });
         }
     }

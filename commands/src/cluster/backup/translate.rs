@@ -5,7 +5,25 @@
 //! belonged to transactions, whose markers take offsets too) a committed offset becomes that of the
 //! same next record.
 
-use std::collections::BTreeMap;
+use anyhow::{Context, Result};
+use std::collections::{BTreeMap, HashMap};
+
+/// For each restored partition, the new offsets by the old ones that groups and queues refer to.
+#[derive(Default)]
+pub struct NewOffsets(HashMap<(String, i32), BTreeMap<i64, i64>>);
+
+impl NewOffsets {
+    pub fn insert(&mut self, topic: &str, partition: i32, translation: Translation) {
+        self.0
+            .insert((topic.to_owned(), partition), translation.finish());
+    }
+
+    pub fn get(&self, topic: &str, partition: i32, old: i64) -> Result<i64> {
+        let of_partition = self.0.get(&(topic.to_owned(), partition));
+        let new = of_partition.and_then(|offsets| offsets.get(&old)).copied();
+        new.with_context(|| format!("{topic}-{partition} is not in the backup"))
+    }
+}
 
 /// Translates offsets of one partition while its records go by.
 pub struct Translation {
@@ -37,7 +55,7 @@ impl Translation {
     }
 
     /// Old offset to new; what lies behind the last record is the new log's end.
-    pub fn finish(mut self) -> BTreeMap<i64, i64> {
+    fn finish(mut self) -> BTreeMap<i64, i64> {
         for wanted in self.waiting {
             self.translated.insert(wanted, self.records);
         }

@@ -1,10 +1,11 @@
 //! AlterUserScramCredentials (version 0): makes users, changes their passwords, takes them back.
 //!
-//! A client sends its user's password salted, from which the broker makes what it keeps.
+//! A client sends its user's password salted, from which the broker makes what it keeps. A restore
+//! sends the keys themselves, in a tagged field ([`scram_keys`]).
 
 use crate::cluster::Cluster;
 use crate::metadata::access::tokens::AlterTokens;
-use crate::metadata::access::users::{AlterUsers, CredentialRecord, ScramHash};
+use crate::metadata::access::users::{AlterUsers, Credential, CredentialRecord, ScramHash};
 use crate::metadata::changes::{Refused, propose};
 use crate::metadata::command::{Command, Refusal, Reply};
 use crate::protocols::kafka::api::context::RequestContext;
@@ -25,6 +26,7 @@ use kafka_protocol::messages::{
 };
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use tidelog_proto_kafka::scram_keys::{self, ScramKeys};
 
 /// Every client that names a user is sent its salt before it has authenticated.
 const SALT_BYTES_MAX: usize = 1024;
@@ -98,18 +100,29 @@ fn to_set(upsertion: &ScramCredentialUpsertion) -> Result<CredentialRecord, Refu
     if iterations > *ITERATIONS.end() {
         return Err(unacceptable("Too many iterations"));
     }
-    let salted = &upsertion.salted_password;
-    if salted.len() != credential::hash_bytes(hash) {
+    let key_bytes = credential::hash_bytes(hash);
+    let credential = if let Some(field) = upsertion.unknown_tagged_fields.get(&scram_keys::TAG) {
+        let keys = ScramKeys::decode(field, key_bytes);
+        let keys = keys.ok_or_else(|| unacceptable("The keys are not of this mechanism"))?;
+        Credential {
+            salt: keys.salt,
+            stored_key: keys.stored_key,
+            server_key: keys.server_key,
+            iterations,
+        }
+    } else if upsertion.salted_password.len() == key_bytes {
+        let salt = upsertion.salt.to_vec();
+        credential::of_salted(&upsertion.salted_password, salt, iterations, hash)
+    } else {
         return Err(unacceptable("The salted password is not of this mechanism"));
-    }
-    if upsertion.salt.len() > SALT_BYTES_MAX {
+    };
+    if credential.salt.len() > SALT_BYTES_MAX {
         return Err(unacceptable("The salt is too long"));
     }
-    let salt = upsertion.salt.to_vec();
     Ok(CredentialRecord {
         user: upsertion.name.to_string(),
         hash: hash as i32,
-        credential: Some(credential::of_salted(salted, salt, iterations, hash)),
+        credential: Some(credential),
     })
 }
 

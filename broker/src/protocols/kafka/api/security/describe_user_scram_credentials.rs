@@ -1,12 +1,14 @@
-//! DescribeUserScramCredentials (version 0): which users have a password, and for which mechanisms;
-//! nothing by which it could be found out.
+//! DescribeUserScramCredentials (version 0): which users have a password, and for which mechanisms.
+//! With a tagged field, super users also get the keys ([`scram_keys`]).
 
 use crate::metadata::access::users::User;
+use crate::metadata::changes::Refused;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::repeated::take_repeated;
 use crate::protocols::kafka::wire::layout::{Layout, STRING, Shape, shape, structs};
 use crate::protocols::kafka::wire::text::text;
-use crate::security::Operation;
+use crate::security::{Change, Operation};
+use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::describe_user_scram_credentials_response::{
     CredentialInfo, DescribeUserScramCredentialsResult,
@@ -15,6 +17,7 @@ use kafka_protocol::messages::{
     DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
 };
 use std::collections::BTreeMap;
+use tidelog_proto_kafka::scram_keys::{self, ScramKeys};
 
 impl Layout for DescribeUserScramCredentialsRequest {
     const LAYOUT: Shape = shape(0, &[structs(&[STRING])]);
@@ -28,7 +31,14 @@ pub async fn handle(
     let asked = request.users.unwrap_or_default();
     let asked: Vec<String> = asked.iter().map(|user| user.name.to_string()).collect();
     let response = DescribeUserScramCredentialsResponse::default().with_error_message(None);
-    if let Err(refused) = context.demand_of_cluster(Operation::Describe) {
+    let tag = request.unknown_tagged_fields.get(&scram_keys::TAG);
+    let exports = tag.is_some_and(|field| field == scram_keys::EXPORT);
+    let authorized = if exports {
+        authorize_export(context)
+    } else {
+        context.demand_of_cluster(Operation::Describe)
+    };
+    if let Err(refused) = authorized {
         let (code, message) = (refused.error.code(), Some(text(refused.message)));
         let result = DescribeUserScramCredentialsResult::default()
             .with_error_code(code)
@@ -39,7 +49,51 @@ pub async fn handle(
             .with_results(vec![result; asked.len()]);
     }
     let image = context.broker.cluster.metadata.load();
-    response.with_results(describe(&image.access.users, asked))
+    let mut response = response.with_results(describe(&image.access.users, asked));
+    if exports {
+        add_keys(&mut response.results, &image.access.users);
+    }
+    match tag {
+        Some(_) => response.with_unknown_tagged_field(scram_keys::TAG, Bytes::new()),
+        None => response,
+    }
+}
+
+/// No ACL permits an export, and it is denied without an authorizer too. Each attempt is audited.
+fn authorize_export(context: &RequestContext) -> Result<(), Refused> {
+    const DENIED: &str = "only the principals in super.users may export credentials";
+    let (broker, session) = (&context.broker, &context.session);
+    let is_allowed = broker.access.is_super_user(&session.principal);
+    let export = Change {
+        resource: "User",
+        name: "*".to_owned(),
+        asked: "export SCRAM credentials".to_owned(),
+        refused: (!is_allowed).then(|| DENIED.to_owned()),
+    };
+    broker.audit.changed(session, context.api.name(), &export);
+    if !is_allowed {
+        return Err(Refused::new(
+            ResponseError::ClusterAuthorizationFailed,
+            DENIED,
+        ));
+    }
+    Ok(())
+}
+
+fn add_keys(results: &mut [DescribeUserScramCredentialsResult], users: &BTreeMap<String, User>) {
+    for result in results {
+        let stored = users.get(result.user.as_str()).into_iter();
+        let stored = stored.flat_map(User::values);
+        for (info, credential) in result.credential_infos.iter_mut().zip(stored) {
+            let keys = ScramKeys {
+                stored_key: credential.stored_key.clone(),
+                server_key: credential.server_key.clone(),
+                salt: credential.salt.clone(),
+            };
+            info.unknown_tagged_fields
+                .insert(scram_keys::TAG, keys.encode());
+        }
+    }
 }
 
 /// All users, if nobody is asked for.

@@ -1,0 +1,144 @@
+//! Backups hold users, ACLs, quotas and the progress of queues, in files that only their owner reads.
+
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use tempfile::TempDir;
+use tidelog_client::{Admin, ShareConfig, ShareConsumer};
+use tidelog_tests::client_suite::ground::client;
+use tidelog_tests::{Cluster, wait};
+
+use super::RECOVERY_LIMIT;
+use super::access_commands::{Doors, succeeded};
+
+fn run(doors: &Doors, line: &str) -> Result<String> {
+    doors.root(&line.split(' ').collect::<Vec<_>>(), "ann's secret")
+}
+
+/// Users, ACLs and quotas, as the commands list them.
+fn access(doors: &Doors) -> Result<[String; 3]> {
+    let list = |what: &str| run(doors, &format!("{what} list --output json"));
+    Ok([list("user")?, list("acl")?, list("quota")?])
+}
+
+async fn secured_cluster() -> Result<Doors> {
+    let doors = Doors::open().await?;
+    run(&doors, "topic create orders")?;
+    run(&doors, "user add ann")?;
+    run(&doors, "acl add --user ann --topic orders* --read")?;
+    run(&doors, "quota set --user ann --produce 10MB")?;
+    Ok(doors)
+}
+
+fn check_private(path: &Path) -> Result<()> {
+    let mode = path.metadata()?.permissions().mode();
+    ensure!(mode & 0o077 == 0, "{} has mode {mode:o}", path.display());
+    if path.is_dir() {
+        for entry in path.read_dir()? {
+            check_private(&entry?.path())?;
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_full_restore_brings_back_users_acls_and_quotas() -> Result<()> {
+    let folder = TempDir::new()?;
+    let path = folder.path().join("backup");
+    let backup = path.to_str().context("a UTF-8 path")?;
+    let source = secured_cluster().await?;
+    let summary = run(&source, &format!("cluster backup {backup}"))?;
+    ensure!(
+        summary.ends_with("1 users, 1 ACLs, 1 quotas\n"),
+        "{summary}"
+    );
+    check_private(&path)?;
+    wait::until("the export is audited", RECOVERY_LIMIT, async || {
+        let log = std::fs::read_to_string(&source.cluster.broker(1).log_path)?;
+        Ok(log.contains("export SCRAM credentials").then_some(()))
+    })
+    .await?;
+
+    let target = Doors::open().await?;
+    let empty = access(&target)?;
+    run(&target, &format!("cluster restore {backup} --dry-run"))?;
+    for option in ["--beside", "--topic orders"] {
+        run(&target, &format!("cluster restore {backup} {option}"))?;
+        ensure!(access(&target)? == empty, "{option}");
+        run(&target, "topic delete orders")?;
+    }
+    run(&target, &format!("cluster restore {backup}"))?;
+    ensure!(access(&target)? == access(&source)?);
+    let list = ["topic", "list"];
+    let topics = succeeded(&list, target.user("ann", "ann's secret", &list, "")?)?;
+    ensure!(topics.contains("orders"), "{topics}");
+
+    // A user who exists keeps the current password.
+    run(&target, "topic delete orders")?;
+    target.root(&["user", "password", "ann"], "a newer secret")?;
+    run(&target, &format!("cluster restore {backup}"))?;
+    succeeded(&list, target.user("ann", "a newer secret", &list, "")?)?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_by_another_than_a_super_user_warns_and_has_no_credentials() -> Result<()> {
+    let folder = TempDir::new()?;
+    let backup = folder.path().to_str().context("a UTF-8 path")?;
+    let doors = secured_cluster().await?;
+    run(&doors, "acl add --user ann --cluster --all")?;
+    run(&doors, "acl add --user ann --topic orders --all")?;
+    let args = ["cluster", "backup", backup, "--output", "json"];
+    let output = doors.user("ann", "ann's secret", &args, "")?;
+    let warning = String::from_utf8(output.stderr.clone())?;
+    ensure!(warning.contains("continuing without users"), "{warning}");
+    let summary: Value = serde_json::from_str(&succeeded(&args, output)?)?;
+    ensure!(
+        summary["missing"][0] == "users" && summary["acls"] == 3,
+        "{summary}"
+    );
+    let manifest = std::fs::read_to_string(folder.path().join("manifest.json"))?;
+    ensure!(!manifest.contains("stored_key"));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_queue_delivers_exactly_the_unfinished_jobs() -> Result<()> {
+    let folder = TempDir::new()?;
+    let backup = folder.path().to_str().context("a UTF-8 path")?;
+    let source = Cluster::start().await?;
+    let run = |cluster: &Cluster, line: &str| cluster.command(&line.split(' ').collect::<Vec<_>>());
+    run(&source, "topic create jobs --partitions 1")?;
+    run(
+        &source,
+        "group alter workers --set share.auto.offset.reset=earliest",
+    )?;
+    run(&source, "produce jobs deleted a b c d")?;
+    // The offsets of the restored topic differ.
+    run(&source, "topic delete-records jobs --before 1")?;
+    let config = ShareConfig::new("workers");
+    let worker = ShareConsumer::new(client(&source.bootstrap()), config, ["jobs"]).await?;
+    let mut unfinished = Vec::new();
+    for _ in 0..4 {
+        let job = worker.next().await?;
+        match job.record().value.as_deref() {
+            Some(b"a" | b"c" | b"d") => job.ack().await?,
+            _ => unfinished.push(job),
+        }
+    }
+    worker.close().await;
+    run(&source, "produce jobs e")?;
+    run(&source, &format!("cluster backup {backup}"))?;
+    drop(source);
+
+    let target = Cluster::start().await?;
+    run(&target, &format!("cluster restore {backup}"))?;
+    let admin = Admin::new(client(&target.bootstrap())).await?;
+    let progress = admin.share_group_progress("workers").await?.into_values();
+    let lags: Vec<_> = progress.flatten().map(|p| p.lag).collect();
+    ensure!(lags == [Some(2)], "{lags:?}");
+    let taken = run(&target, "queue take workers --topic jobs -n 2")?;
+    ensure!(taken == "b\ne\n", "{taken:?}");
+    Ok(())
+}

@@ -1,0 +1,339 @@
+//! The users, ACLs and quotas of a backup: how they are read, stored and restored.
+
+use anyhow::{Context, Result, bail};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use tidelog_client::{
+    Admin, Error, ErrorCode, ExportedCredential, NamePattern, Operation, Quota, QuotaEntity,
+    QuotaName, ResourceKind, Rule, RuleFilter, ScramCredential, ScramHash,
+};
+
+const SCRAM_SHA_256: &str = "SCRAM-SHA-256";
+const SCRAM_SHA_512: &str = "SCRAM-SHA-512";
+const ACLS_PER_REQUEST: usize = 1000;
+
+/// The part of the manifest that only a restore of the whole cluster applies.
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Access {
+    credentials: Vec<CredentialEntry>,
+    acls: Vec<AclEntry>,
+    quotas: Vec<QuotaEntry>,
+    /// The parts that the backup could not read: `users`, `ACLs` or `quotas`.
+    missing: Vec<String>,
+}
+
+/// What was backed up or restored.
+#[derive(Debug, Default)]
+pub struct AccessCounts {
+    pub users: usize,
+    pub acls: usize,
+    pub quotas: usize,
+    /// The parts that were left out, each with a warning.
+    pub missing: Vec<String>,
+}
+
+/// The salt and the keys are in Base64.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct CredentialEntry {
+    user: String,
+    mechanism: String,
+    iterations: u32,
+    salt: String,
+    stored_key: String,
+    server_key: String,
+}
+
+/// The resource type and the operation have the numbers of Kafka's protocol.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct AclEntry {
+    resource_type: i8,
+    resource_name: String,
+    prefixed: bool,
+    principal: String,
+    host: String,
+    operation: i8,
+    deny: bool,
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct QuotaEntry {
+    /// Names by Kafka's entity type; `None` stands for the default entity.
+    entity: BTreeMap<String, Option<String>>,
+    limits: BTreeMap<String, f64>,
+}
+
+impl Access {
+    /// Reads what the client is permitted to, and warns about the rest.
+    pub async fn read(admin: &Admin) -> Result<Access> {
+        let mut missing = Vec::new();
+        let credentials = match admin.export_credentials().await {
+            // Nothing is missing from the backup of a cluster without users.
+            Err(_) if admin.describe_users(None).await.is_ok_and(|u| u.is_empty()) => {
+                Ok(Vec::new())
+            }
+            exported => exported,
+        };
+        let acls = match admin.describe_rules(&RuleFilter::default()).await {
+            Err(error) if error.code() == Some(ErrorCode::SECURITY_DISABLED) => Ok(Vec::new()),
+            described => described,
+        };
+        let quotas = admin.describe_quotas(&QuotaEntity::default()).await;
+        let credentials = or_warn(credentials, "users", &mut missing)?.unwrap_or_default();
+        let acls = or_warn(acls, "ACLs", &mut missing)?.unwrap_or_default();
+        let quotas = or_warn(quotas, "quotas", &mut missing)?.unwrap_or_default();
+        Ok(Access {
+            credentials: credentials.into_iter().map(Into::into).collect(),
+            acls: acls.into_iter().map(Into::into).collect(),
+            quotas: quotas.into_iter().map(Into::into).collect(),
+            missing,
+        })
+    }
+
+    pub fn counts(&self) -> AccessCounts {
+        let users: BTreeSet<_> = self.credentials.iter().map(|c| &c.user).collect();
+        AccessCounts {
+            users: users.len(),
+            acls: self.acls.len(),
+            quotas: self.quotas.len(),
+            missing: self.missing.clone(),
+        }
+    }
+
+    /// Finds what the cluster lacks and can take. Existing users and quotas are never replaced: the
+    /// administrator who restores may be one of those users.
+    pub async fn plan(&self, admin: &Admin) -> Result<AccessPlan> {
+        let mut plan = AccessPlan::default();
+        for part in &self.missing {
+            eprintln!("tidelog: warning: the backup was taken without {part}");
+            plan.missing.push(part.clone());
+        }
+        if !self.credentials.is_empty() {
+            let supported = admin.import_credentials(&[]).await;
+            if or_warn(supported, "users", &mut plan.missing)?.is_some() {
+                plan.credentials = self.new_credentials(admin).await?;
+            }
+        }
+        if !self.quotas.is_empty() {
+            let existing = admin.describe_quotas(&QuotaEntity::default()).await;
+            if let Some(existing) = or_warn(existing, "quotas", &mut plan.missing)? {
+                plan.quotas = self.new_quotas(existing)?;
+            }
+        }
+        if !self.acls.is_empty() {
+            let existing = admin.describe_rules(&RuleFilter::default()).await;
+            if or_warn(existing, "ACLs", &mut plan.missing)?.is_some() {
+                plan.acls = self.acls.iter().map(AclEntry::binding).collect();
+                // An ACL for the cluster may take away the permission to create more.
+                plan.acls
+                    .sort_by_key(|acl| acl.kind == ResourceKind::Cluster);
+            }
+        }
+        Ok(plan)
+    }
+
+    async fn new_credentials(&self, admin: &Admin) -> Result<Vec<ExportedCredential>> {
+        let existing = admin.describe_users(None).await?;
+        let existing: BTreeSet<String> = existing.into_iter().map(|user| user.name).collect();
+        let (kept, new): (Vec<_>, Vec<_>) =
+            (self.credentials.iter()).partition(|entry| existing.contains(&entry.user));
+        for user in kept
+            .iter()
+            .map(|entry| &entry.user)
+            .collect::<BTreeSet<_>>()
+        {
+            eprintln!("tidelog: user {user:?} exists and keeps its password");
+        }
+        let decode = |entry: &CredentialEntry| {
+            let decoded = entry.decode();
+            decoded.with_context(|| format!("the credential of user {:?}", entry.user))
+        };
+        new.into_iter().map(decode).collect()
+    }
+
+    fn new_quotas(&self, existing: Vec<Quota>) -> Result<Vec<(QuotaEntity, Limits)>> {
+        let existing: BTreeSet<QuotaEntity> = existing.into_iter().map(|q| q.entity).collect();
+        let mut new = Vec::new();
+        for entry in &self.quotas {
+            let entity = entry.entity()?;
+            if existing.contains(&entity) {
+                eprintln!("tidelog: {entity} has a quota and keeps it");
+                continue;
+            }
+            let limits = entry.limits.iter();
+            let limits = limits.map(|(name, value)| (name.clone(), Some(*value)));
+            new.push((entity, limits.collect()));
+        }
+        Ok(new)
+    }
+}
+
+type Limits = Vec<(String, Option<f64>)>;
+
+/// What a restore adds to the cluster.
+#[derive(Default)]
+pub struct AccessPlan {
+    credentials: Vec<ExportedCredential>,
+    quotas: Vec<(QuotaEntity, Limits)>,
+    acls: Vec<Rule>,
+    missing: Vec<String>,
+}
+
+impl AccessPlan {
+    pub fn counts(&self) -> AccessCounts {
+        let users: BTreeSet<_> = self.credentials.iter().map(|c| &c.user).collect();
+        AccessCounts {
+            users: users.len(),
+            acls: self.acls.len(),
+            quotas: self.quotas.len(),
+            missing: self.missing.clone(),
+        }
+    }
+
+    /// Call this last, because quotas and ACLs also apply to the restore.
+    pub async fn apply(&self, admin: &Admin) -> Result<()> {
+        if !self.credentials.is_empty() {
+            admin.import_credentials(&self.credentials).await?;
+        }
+        for (entity, limits) in &self.quotas {
+            admin.alter_quotas(entity, limits, false).await?;
+        }
+        for acls in self.acls.rchunks(ACLS_PER_REQUEST).rev() {
+            admin.create_rules(acls).await?;
+        }
+        Ok(())
+    }
+}
+
+impl AccessCounts {
+    /// The continuation of a summary line; empty if there is nothing to report.
+    pub fn suffix(&self) -> String {
+        let (users, acls, quotas) = (self.users, self.acls, self.quotas);
+        let mut suffix = String::new();
+        if users + acls + quotas > 0 {
+            suffix = format!(", {users} users, {acls} ACLs, {quotas} quotas");
+        }
+        if !self.missing.is_empty() {
+            suffix += &format!("; without {}", self.missing.join(", "));
+        }
+        suffix
+    }
+}
+
+/// Turns a lack of permission or support into a warning, and adds `part` to `missing`.
+fn or_warn<T>(
+    result: Result<T, Error>,
+    part: &str,
+    missing: &mut Vec<String>,
+) -> Result<Option<T>> {
+    const TOLERATED: [ErrorCode; 3] = [
+        ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
+        ErrorCode::SECURITY_DISABLED,
+        ErrorCode::UNSUPPORTED_VERSION,
+    ];
+    let error = match result {
+        Ok(value) => return Ok(Some(value)),
+        Err(error) => error,
+    };
+    let is_tolerated = matches!(error, Error::Unsupported { .. })
+        || error.code().is_some_and(|code| TOLERATED.contains(&code));
+    if !is_tolerated {
+        return Err(error.into());
+    }
+    eprintln!("tidelog: warning: continuing without {part}: {error}");
+    missing.push(part.to_owned());
+    Ok(None)
+}
+
+impl From<ExportedCredential> for CredentialEntry {
+    fn from(exported: ExportedCredential) -> CredentialEntry {
+        let mechanism = match exported.credential.hash {
+            ScramHash::Sha256 => SCRAM_SHA_256,
+            ScramHash::Sha512 => SCRAM_SHA_512,
+        };
+        CredentialEntry {
+            user: exported.user,
+            mechanism: mechanism.to_owned(),
+            iterations: exported.credential.iterations,
+            salt: BASE64.encode(exported.salt),
+            stored_key: BASE64.encode(exported.stored_key),
+            server_key: BASE64.encode(exported.server_key),
+        }
+    }
+}
+
+impl CredentialEntry {
+    fn decode(&self) -> Result<ExportedCredential> {
+        let hash = match &*self.mechanism {
+            SCRAM_SHA_256 => ScramHash::Sha256,
+            SCRAM_SHA_512 => ScramHash::Sha512,
+            other => bail!("unknown mechanism {other:?}"),
+        };
+        Ok(ExportedCredential {
+            user: self.user.clone(),
+            credential: ScramCredential::new(hash).with_iterations(self.iterations),
+            salt: BASE64.decode(&self.salt)?,
+            stored_key: BASE64.decode(&self.stored_key)?,
+            server_key: BASE64.decode(&self.server_key)?,
+        })
+    }
+}
+
+impl From<Rule> for AclEntry {
+    fn from(acl: Rule) -> AclEntry {
+        AclEntry {
+            resource_type: acl.kind.number(),
+            resource_name: acl.names.name().to_owned(),
+            prefixed: matches!(acl.names, NamePattern::Prefixed(_)),
+            principal: acl.principal,
+            host: acl.host,
+            operation: acl.operation.number(),
+            deny: acl.denies,
+        }
+    }
+}
+
+impl AclEntry {
+    fn binding(&self) -> Rule {
+        let name = self.resource_name.clone();
+        let names = if self.prefixed {
+            NamePattern::Prefixed(name)
+        } else {
+            NamePattern::Literal(name)
+        };
+        let kind = ResourceKind::of(self.resource_type);
+        let mut acl = Rule::allow("", Operation::of(self.operation), kind, names);
+        acl.principal = self.principal.clone();
+        acl.host = self.host.clone();
+        acl.denies = self.deny;
+        acl
+    }
+}
+
+impl From<Quota> for QuotaEntry {
+    fn from(quota: Quota) -> QuotaEntry {
+        let parts = quota.entity.parts();
+        let parts = parts.map(|(kind, name)| (kind.to_owned(), name.map(str::to_owned)));
+        QuotaEntry {
+            entity: parts.collect(),
+            limits: quota.limits,
+        }
+    }
+}
+
+impl QuotaEntry {
+    fn entity(&self) -> Result<QuotaEntity> {
+        let mut entity = QuotaEntity::default();
+        for (kind, name) in &self.entity {
+            let name = name.clone().map_or(QuotaName::Default, QuotaName::Of);
+            entity = match &**kind {
+                "user" => entity.with_user(name),
+                "client-id" => entity.with_client_id(name),
+                "ip" => entity.with_ip(name),
+                other => bail!("a quota has the unknown entity type {other:?}"),
+            };
+        }
+        Ok(entity)
+    }
+}

@@ -1,0 +1,86 @@
+//! The progress of queues (share groups) in a backup.
+//!
+//! A restored queue delivers exactly the jobs that were unfinished, with new delivery counts. Where a
+//! broker does not list those jobs, the queue starts at the first of them, so that later jobs may be
+//! delivered again but none is lost.
+
+use super::manifest::{GroupEntry, QueueEntry};
+use super::translate::NewOffsets;
+use anyhow::Result;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tidelog_client::{Admin, QueueStatus, TopicInfo, TopicPartition};
+
+/// The progress of a share group in `topics`.
+pub async fn read(
+    admin: &Admin,
+    group: &str,
+    topics: &[Arc<TopicInfo>],
+) -> Result<Vec<QueueEntry>> {
+    let mut entries = Vec::new();
+    for (partition, progress) in admin.share_group_progress(group).await? {
+        if !topics.iter().any(|topic| *topic.name == *partition.topic) {
+            continue;
+        }
+        let progress = progress?;
+        let Some(start) = progress.start else {
+            continue;
+        };
+        let listed = progress.queue.as_ref().and_then(unfinished_jobs);
+        let (next, unfinished) = listed.unwrap_or((start, Vec::new()));
+        entries.push(QueueEntry {
+            topic: partition.topic.to_string(),
+            partition: partition.partition,
+            next,
+            unfinished,
+        });
+    }
+    Ok(entries)
+}
+
+/// The first offset that was never delivered and the unfinished jobs before it, if all are listed.
+fn unfinished_jobs(status: &QueueStatus) -> Option<(i64, Vec<i64>)> {
+    let ranges = status.records.iter();
+    let jobs: Vec<i64> = ranges
+        .flat_map(|r| r.first_offset..=r.last_offset)
+        .collect();
+    let is_complete = status.dead == 0 && jobs.len() == (status.in_flight + status.tried) as usize;
+    Some((status.next_offset.filter(|_| is_complete)?, jobs))
+}
+
+/// Sets the progress of the group's queue in the restored topics.
+pub async fn restore(admin: &Admin, group: &GroupEntry, moved: &NewOffsets) -> Result<()> {
+    let mut first_unfinished = BTreeMap::new();
+    let mut first_undelivered = BTreeMap::new();
+    let mut unfinished = BTreeMap::new();
+    for entry in &group.queue {
+        let translate = |offset: i64| moved.get(&entry.topic, entry.partition, offset);
+        let next = translate(entry.next)?;
+        let jobs = entry.unfinished.iter().map(|offset| translate(*offset));
+        let mut jobs = jobs.collect::<Result<Vec<i64>>>()?;
+        jobs.retain(|offset| *offset < next);
+        jobs.dedup();
+        let partition = TopicPartition::new(&*entry.topic, entry.partition);
+        first_unfinished.insert(partition.clone(), jobs.first().copied().unwrap_or(next));
+        if !jobs.is_empty() {
+            first_undelivered.insert(partition.clone(), next);
+            unfinished.insert(partition, jobs);
+        }
+    }
+    let name = &group.group;
+    admin
+        .alter_share_group_offsets(name, &first_unfinished)
+        .await?;
+    if unfinished.is_empty() {
+        return Ok(());
+    }
+    // Only Tidelog's brokers deliver single records again.
+    let progress = admin.share_group_progress(name).await?;
+    if progress.values().flatten().any(|p| p.queue.is_some()) {
+        admin
+            .alter_share_group_offsets(name, &first_undelivered)
+            .await?;
+        admin.offer_again(name, &unfinished).await?;
+    }
+    Ok(())
+}
