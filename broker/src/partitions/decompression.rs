@@ -6,7 +6,7 @@
 
 use std::sync::LazyLock;
 use std::thread::available_parallelism;
-use tidelog_replication::Host;
+use tidelog_replication::host::Host;
 use tidelog_storage::batch::BatchHeader;
 use tidelog_storage::compression::Compression;
 use tokio::sync::Semaphore;

@@ -114,9 +114,14 @@ async fn a_restored_queue_delivers_exactly_the_unfinished_jobs() -> Result<()> {
         &source,
         "group alter workers --set share.auto.offset.reset=earliest",
     )?;
-    run(&source, "produce jobs deleted a b c d")?;
+    for job in ["deleted", "a", "b", "c", "d"] {
+        run(&source, &format!("produce jobs {job}"))?;
+    }
     // The offsets of the restored topic differ.
-    run(&source, "topic delete-records jobs --before 1")?;
+    run(
+        &source,
+        "topic delete-records jobs --partition 0 --before 1",
+    )?;
     let config = ShareConfig::new("workers");
     let worker = ShareConsumer::new(client(&source.bootstrap()), config, ["jobs"]).await?;
     let mut unfinished = Vec::new();

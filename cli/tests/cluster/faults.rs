@@ -10,7 +10,7 @@ use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use tidelog_tests::load::Load;
 use tidelog_tests::read::topic_name;
 use tidelog_tests::wire::Wire;
-use tidelog_tests::{Cluster, ClusterOptions, topics, wait};
+use tidelog_tests::{Cluster, topics, wait};
 
 use super::{RECOVERY_LIMIT, judge};
 

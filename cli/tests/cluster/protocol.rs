@@ -29,6 +29,9 @@ use tidelog_proto_kafka::ApiVersionsRequest;
 use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, ClusterOptions};
 
+/// The subscription to client metrics that the tested broker has.
+const SUBSCRIPTION: &str = "slow";
+
 /// Lowest and highest version by API key.
 type Advertised = BTreeMap<i16, (i16, i16)>;
 
@@ -61,7 +64,7 @@ impl Target {
         .await?;
         // The telemetry APIs are advertised only while there is a subscription.
         let admin = Admin::new(ClientConfig::new(&cluster.bootstrap())).await?;
-        let subscription = ConfigResource::ClientMetrics("slow".to_owned());
+        let subscription = ConfigResource::ClientMetrics(SUBSCRIPTION.to_owned());
         let interval = ConfigChange::Set("interval.ms".to_owned(), "300000".to_owned());
         admin
             .alter_configs(&subscription, &[interval], false)

@@ -36,8 +36,9 @@ async fn tokens_are_created_listed_renewed_and_expired() -> Result<()> {
         "{token}"
     );
 
-    let root = Admin::new(ClientConfig::new(&doors.cluster.bootstrap())).await?;
-    let hmac = root.describe_delegation_tokens(None).await?.remove(0).hmac;
+    let ann = Sasl::scram(ScramHash::Sha256, "ann", "a secret");
+    let ann = Admin::new(ClientConfig::new(&doors.login).with_sasl(ann)).await?;
+    let hmac = ann.describe_delegation_tokens(None).await?.remove(0).hmac;
     let sasl = Sasl::delegation_token(ScramHash::Sha256, id, &hmac);
     ensure!(matches!(&sasl, Sasl::DelegationToken { password, .. } if password == secret));
     let client = ClientConfig::new(&doors.login).with_sasl(sasl);

@@ -286,7 +286,7 @@ fn log_append_time_replaces_all_timestamps_and_keeps_the_batch_valid() {
 #[test]
 fn a_largest_timestamp_that_was_left_out_is_found_in_the_records() {
     let newest_timestamp = |batch: &[u8]| {
-        let header = validate_produced(batch, 1 << 20)?;
+        let header = BatchHeader::parse(batch)?;
         validate_records(&header, batch, 1 << 20, |_| {}).map(|records| records.max_timestamp)
     };
     for codec in CODECS {

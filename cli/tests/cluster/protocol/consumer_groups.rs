@@ -160,7 +160,9 @@ async fn list_config_resources(wire: &mut Wire, version: i16) -> Result<()> {
     }
     if version == 0 {
         let listed = wire.call(&ListConfigResourcesRequest::default(), 0).await?;
-        ensure!(listed.error_code == 0 && listed.config_resources.is_empty());
+        // Only subscriptions to client metrics are listed, and no group.
+        let mut names = listed.config_resources.iter().map(|r| &*r.resource_name);
+        ensure!(listed.error_code == 0 && names.all(|name| name == super::SUBSCRIPTION));
         return Ok(());
     }
     let kinds = vec![RESOURCE_TOPIC, RESOURCE_BROKER, RESOURCE_GROUP];
