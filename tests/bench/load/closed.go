@@ -15,7 +15,7 @@ func producer(s *settings, more ...kgo.Opt) (*kgo.Client, error) {
 	return client(s, append([]kgo.Opt{
 		kgo.ProducerLinger(s.linger),
 		kgo.ProducerBatchMaxBytes(int32(s.batch)),
-		kgo.ProducerBatchCompression(kgo.NoCompression()),
+		kgo.ProducerBatchCompression(codecs[s.compression]),
 		kgo.RecordPartitioner(kgo.RoundRobinPartitioner()),
 		kgo.MaxBufferedRecords(200_000),
 	}, more...)...)
@@ -61,9 +61,9 @@ func produceShare(ctx context.Context, s *settings, records int, failed *atomic.
 		return err
 	}
 	defer client.Close()
-	value := noise(s.size)
-	for range records {
-		client.Produce(ctx, &kgo.Record{Topic: s.topic, Value: value}, func(_ *kgo.Record, err error) {
+	values := values(s)
+	for index := range records {
+		client.Produce(ctx, &kgo.Record{Topic: s.topic, Value: values[index%len(values)]}, func(_ *kgo.Record, err error) {
 			if err != nil {
 				failed.Add(1)
 			}

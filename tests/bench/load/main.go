@@ -30,28 +30,29 @@ import (
 
 // settings are what the command line says; not every mode needs all of them.
 type settings struct {
-	brokers    string
-	nodes      int
-	topic      string
-	partitions int
-	rf         int
-	without    int
-	records    int
-	size       int
-	linger     time.Duration
-	batch      int
-	buffer     int
-	clients    int
-	rate       float64
-	seconds    float64
-	limit      time.Duration
-	read       bool
-	windows    bool
-	create     bool
-	config     string
-	ca         string
-	user       string
-	password   string
+	brokers     string
+	nodes       int
+	topic       string
+	partitions  int
+	rf          int
+	without     int
+	records     int
+	size        int
+	linger      time.Duration
+	batch       int
+	compression string
+	buffer      int
+	clients     int
+	rate        float64
+	seconds     float64
+	limit       time.Duration
+	read        bool
+	windows     bool
+	create      bool
+	config      string
+	ca          string
+	user        string
+	password    string
 }
 
 // told is printed as JSON.
@@ -89,6 +90,7 @@ func parse() (string, *settings) {
 	flags.IntVar(&s.size, "size", 1024, "bytes of a value")
 	flags.DurationVar(&s.linger, "linger", 5*time.Millisecond, "how long producers collect a batch")
 	flags.IntVar(&s.batch, "batch", 128<<10, "bytes of a batch at most")
+	flags.StringVar(&s.compression, "compression", "none", "codec of batches: none, gzip, snappy, lz4 or zstd")
 	flags.IntVar(&s.buffer, "buffer", 32<<20, "bytes that each client of `offer` buffers at most")
 	flags.IntVar(&s.clients, "clients", 1, "producing clients, or workers of a queue")
 	flags.Float64Var(&s.rate, "rate", 1000, "records a second of all clients of `offer`")
@@ -109,6 +111,9 @@ func parse() (string, *settings) {
 	}
 	if s.size < stampBytes || s.clients < 1 || s.partitions < 1 || s.rate <= 0 {
 		fail(fmt.Errorf("-size is at least %d, -clients and -partitions 1, -rate more than 0", stampBytes))
+	}
+	if _, known := codecs[s.compression]; !known {
+		fail(fmt.Errorf("unknown codec %q", s.compression))
 	}
 	return os.Args[1], s
 }

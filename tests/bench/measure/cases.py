@@ -230,6 +230,14 @@ def sample_tls(cluster, options, _chosen):
         cluster.topics.delete_all()
 
 
+def sample_compressed(cluster, options, _chosen):
+    """Batches that the leader decompresses in order to validate their records."""
+    for codec in ("lz4", "zstd"):
+        topic = new_topic(cluster, codec, PARTITIONS)
+        yield transfer(cluster, codec, "produce", records(options, 1_000_000), 1024, topic=topic, compression=codec)
+        cluster.topics.delete_all()
+
+
 def sample_logins(cluster, _options, _chosen):
     new_topic(cluster, "others", 1)
     yield neighbours.beside_logins(cluster)
@@ -308,6 +316,7 @@ SCENES = [
               cluster={"nodes": 1}),
     FreshScene(("disk",), play_disk),
     WarmScene(("tls",), sample_tls, stable=("tls_produce.bytes", "tls_consume.bytes"), cluster={"tls": "SSL"}),
+    WarmScene(("compressed",), sample_compressed, stable=("lz4.cpu_per_gb", "zstd.cpu_per_gb")),
     WarmScene(("logins",), sample_logins, stable=("logins.seconds",), cluster={"tls": "SASL_SSL"}),
     WarmScene(("search",), sample_search, stable=(), supports=lambda system: system.has_console),
     WarmScene(("queue",), sample_queue, stable=("queue.pass", "queue.take", "queue.p50"), beside=(QuorumQueues,)),
@@ -328,6 +337,10 @@ ROWS = [
     Row("produce100.records", "produce 100 B, 6 partitions, RF 3: million records/s", "{:.2f}", 1e-6),
     Row("produce100.cpu_per_gb", "– CPU of all brokers, s per GB", "{:.1f}"),
     Row("produce100.load_cpu_per_gb", "– CPU of the load program, s per GB", "{:.1f}"),
+    Row("lz4.bytes", "produce 1 KiB with lz4, 6 partitions, RF 3: uncompressed MB/s", "{:.0f}", MB),
+    Row("lz4.cpu_per_gb", "– CPU of all brokers, s per uncompressed GB", "{:.2f}"),
+    Row("zstd.bytes", "produce 1 KiB with zstd, 6 partitions, RF 3: uncompressed MB/s", "{:.0f}", MB),
+    Row("zstd.cpu_per_gb", "– CPU of all brokers, s per uncompressed GB", "{:.2f}"),
     Row("latency.p50", "1,000 records/s of 200 B, RF 3, acknowledged: p50, ms", "{:.2f}"),
     Row("latency.p99", "– p99, ms", "{:.2f}"),
     Row("latency.p999", "– p99.9, ms", "{:.1f}"),
