@@ -10,6 +10,7 @@ use super::sampler::Found;
 use crate::telemetry::otlp::KeyValue;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use tidelog_storage::batch::BatchHeader;
+use tidelog_storage::compression::Compression;
 
 /// Says which time of day an instant was.
 struct Clock {
@@ -54,6 +55,13 @@ pub fn of(request: &Request, steps: &[Step], sent: Instant) -> Vec<Span> {
                 break;
             };
             rest = after;
+            // A rejected batch may expand far beyond the topic's limit.
+            if let StepKind::Write { decision, .. } = &step.kind
+                && !matches!(decision.get(), Some((_, Ok(_))))
+                && header.compression() != Ok(Compression::None)
+            {
+                continue;
+            }
             for found in request.sampler.find(batch, |offset| step.kind.has(offset)) {
                 let part = Part {
                     request,

@@ -168,6 +168,19 @@ async fn small_batches_do_not_overtake_batches_that_are_still_being_decompressed
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn without_acknowledgements_a_rejected_batch_cancels_no_other() -> Result<()> {
+    let cluster = start().await?;
+    let mut wire = topic_of(&cluster, "partly", &[]).await?;
+    let mut request = request_of("partly", zeros(9 << 20)?.encode()).with_acks(0);
+    let partitions = &mut request.topic_data[0].partition_data;
+    partitions.insert(0, partitions[0].clone().with_index(7));
+    send(&mut wire, &request).await?;
+    ensure!(wire.receive_frame().await?.is_none());
+    ensure!(consume(&cluster, "partly", 1).await? == [(0, 9 << 20)]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_may_begin_with_a_batch_that_is_decompressed_off_the_request_thread()
 -> Result<()> {
     let cluster = start().await?;

@@ -8,7 +8,7 @@ use crate::metadata::changes::Refused;
 use crate::partitions::find::{PartitionError, find_topic};
 use crate::partitions::produce::{Appending, ProduceError, Producing, RequestBudget, WrongRecord};
 use crate::protocols::kafka::api::context::RequestContext;
-use crate::protocols::kafka::api::entries::{CONCURRENT_MAX, handle_all};
+use crate::protocols::kafka::api::entries::handle_all;
 use crate::protocols::kafka::api::topics::view::View;
 use crate::protocols::kafka::wire::layout::{
     BYTES, INT16, INT32, Layout, STRING, Shape, UUID, shape, structs,
@@ -16,7 +16,6 @@ use crate::protocols::kafka::wire::layout::{
 use crate::protocols::kafka::wire::reply::{Answer, Head};
 use crate::protocols::kafka::wire::text::text;
 use crate::security::{Operation, Resource};
-use futures_util::future::try_join_all;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::produce_request::ProduceRequest;
 use kafka_protocol::messages::produce_response::{
@@ -216,7 +215,7 @@ pub struct Unanswered {
 /// way than on a connection that gets answers.
 ///
 /// # Errors
-/// The first refusal, at once.
+/// The first refusal.
 async fn unanswered(topics: Vec<ProposedTopic>, version: i16) -> Result<(), Unanswered> {
     let all = topics.into_iter().flat_map(|topic| {
         let name = topic
@@ -236,11 +235,11 @@ async fn unanswered(topics: Vec<ProposedTopic>, version: i16) -> Result<(), Unan
             error: refusal.error,
         })
     };
-    let mut all = all.collect::<Vec<_>>().into_iter();
-    while all.len() > 0 {
-        try_join_all(all.by_ref().take(CONCURRENT_MAX).map(decide)).await?;
-    }
-    Ok(())
+    // Returning early would cancel the batches that are still being validated.
+    let outcomes = handle_all(all.collect(), decide).await;
+    outcomes
+        .into_iter()
+        .try_for_each(|outcome| outcome.map(drop))
 }
 
 async fn answer(
