@@ -33,6 +33,7 @@ pub struct ConnectionLimiter {
     idle_timeout: Duration,
     connections: Vec<(IpAddr, watch::Sender<State>)>,
     warned_at: Option<Instant>,
+    preempts: bool,
 }
 
 /// Counts one connection until it is dropped.
@@ -46,7 +47,7 @@ pub struct Slot {
 #[derive(Clone)]
 pub struct Activity(watch::Sender<State>);
 
-/// While it exists, its connection neither times out nor is evicted.
+/// While it exists, its connection does not time out, and is evicted only by preemption.
 pub struct Busy(Activity);
 
 impl ConnectionLimiter {
@@ -56,20 +57,29 @@ impl ConnectionLimiter {
             idle_timeout,
             connections: Vec::new(),
             warned_at: None,
+            preempts: false,
         }
     }
 
+    /// For a port where unauthenticated clients can stay busy: if no connection is idle, an address
+    /// that holds more than half of them loses one to another address.
+    #[must_use]
+    pub fn with_preemption(mut self) -> ConnectionLimiter {
+        self.preempts = true;
+        self
+    }
+
     /// Counts a new connection. If there are `max` already, an idle one is evicted first. Returns
-    /// `None` if none is idle.
+    /// `None` if none can be evicted.
     pub async fn admit(&mut self, address: IpAddr, max: usize) -> Option<Slot> {
         self.connections.retain(|(_, state)| !state.is_closed());
+        let address = address.to_canonical();
         if self.connections.len() >= max {
             self.warn(max);
-            let evicted = self.evict()?;
+            let evicted = self.evict().or_else(|| self.preempt(address))?;
             let _ = timeout(EVICTION_WAIT, evicted.closed()).await;
         }
         let (sender, state) = watch::channel(State::IdleSince(Instant::now()));
-        let address = address.to_canonical();
         self.connections.push((address, sender.clone()));
         Some(Slot {
             state,
@@ -100,6 +110,22 @@ impl ConnectionLimiter {
                 is_idle
             })
         })
+    }
+
+    /// Evicts the newest connection of an address, other than `newcomer`, that holds a majority.
+    fn preempt(&self, newcomer: IpAddr) -> Option<&watch::Sender<State>> {
+        if !self.preempts {
+            return None;
+        }
+        let mut counts = BTreeMap::<IpAddr, usize>::new();
+        for (address, _) in &self.connections {
+            *counts.entry(*address).or_default() += 1;
+        }
+        let (_, state) = self.connections.iter().rfind(|(address, _)| {
+            *address != newcomer && counts[address] * 2 > self.connections.len()
+        })?;
+        state.send_replace(State::Evicted);
+        Some(state)
     }
 
     fn warn(&mut self, max: usize) {
@@ -203,6 +229,20 @@ mod tests {
         let _new = admit(&mut limiter, 2, 5).await.expect("a replacement");
         let expired: Vec<bool> = slots.iter_mut().map(is_expired).collect();
         assert_eq!(expired, [false, false, true, false, false]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn one_address_cannot_keep_others_out_by_staying_busy() {
+        let mut limiter = ConnectionLimiter::new("a limit", IDLE).with_preemption();
+        let mut slots = Vec::new();
+        for host in [1, 1, 2] {
+            slots.push(admit(&mut limiter, host, 3).await.expect("room"));
+        }
+        let _busy: Vec<Busy> = slots.iter().map(|slot| slot.activity().busy()).collect();
+        assert!(admit(&mut limiter, 1, 3).await.is_none());
+        assert!(admit(&mut limiter, 3, 3).await.is_some());
+        let expired: Vec<bool> = slots.iter_mut().map(is_expired).collect();
+        assert_eq!(expired, [false, true, false]);
     }
 
     #[tokio::test(start_paused = true)]

@@ -37,7 +37,8 @@ pub struct Port {
 impl Port {
     /// Serves `routes` until `stop`. Responses in progress are completed.
     pub async fn serve(self, socket: TcpListener, routes: Router, mut stop: watch::Receiver<bool>) {
-        let mut limiter = ConnectionLimiter::new("http.max.connections", self.idle_timeout);
+        let mut limiter =
+            ConnectionLimiter::new("http.max.connections", self.idle_timeout).with_preemption();
         loop {
             let accepted = tokio::select! {
                 accepted = socket.accept() => accepted,
