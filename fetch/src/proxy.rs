@@ -19,8 +19,10 @@ pub struct Route<'a> {
 
 impl Route<'_> {
     /// A proxy cannot reach this machine's loopback interface, so that is always reached directly.
+    /// SOCKS and `https:` proxies are not supported, and are ignored.
     pub fn to<'a>(url: &'a Url, proxies: &Matcher) -> Route<'a> {
         let proxy = proxies.intercept(url.uri()).filter(|_| !url.is_loopback());
+        let proxy = proxy.filter(|proxy| proxy.uri().scheme() == Some(&Scheme::HTTP));
         Route { url, proxy }
     }
 
@@ -53,10 +55,6 @@ impl Route<'_> {
     }
 
     async fn connect_through(&self, proxy: &Intercept) -> Result<TcpStream, String> {
-        if proxy.uri().scheme() != Some(&Scheme::HTTP) {
-            let remedy = "name one in HTTPS_PROXY or HTTP_PROXY, or add the host to NO_PROXY";
-            return Err(format!("only http:// proxies are supported; {remedy}"));
-        }
         if !self.url.is_encrypted() {
             let stream = HttpConnector::new().oneshot(proxy.uri().clone()).await;
             return Ok(stream.map_err(|error| with_cause(&error))?.into_inner());
