@@ -100,6 +100,21 @@ async fn a_backup_by_another_than_a_super_user_warns_and_has_no_credentials() ->
     );
     let manifest = std::fs::read_to_string(folder.path().join("manifest.json"))?;
     ensure!(!manifest.contains("stored_key"));
+
+    // A user who may read ACLs and quotas, but not change them, still restores the topics.
+    let target = Doors::open().await?;
+    run(&target, "user add ann")?;
+    run(
+        &target,
+        "acl add --user ann --cluster --describe --describe-configs",
+    )?;
+    run(&target, "acl add --user ann --topic orders --all")?;
+    let args = ["cluster", "restore", backup];
+    let summary = succeeded(&args, target.user("ann", "ann's secret", &args, "")?)?;
+    ensure!(
+        summary.ends_with("without users, quotas, ACLs\n"),
+        "{summary}"
+    );
     Ok(())
 }
 

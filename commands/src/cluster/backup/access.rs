@@ -192,16 +192,28 @@ impl AccessPlan {
     }
 
     /// Call this last, because quotas and ACLs also apply to the restore.
-    pub async fn apply(&self, admin: &Admin) -> Result<()> {
+    pub async fn apply(&mut self, admin: &Admin) -> Result<()> {
         if !self.credentials.is_empty() {
-            admin.import_credentials(&self.credentials).await?;
+            let imported = admin.import_credentials(&self.credentials).await;
+            if or_warn(imported, "users", &mut self.missing)?.is_none() {
+                self.credentials.clear();
+            }
         }
-        for (entity, limits) in &self.quotas {
-            admin.alter_quotas(entity, limits, false).await?;
+        for (index, (entity, limits)) in self.quotas.iter().enumerate() {
+            let altered = admin.alter_quotas(entity, limits, false).await;
+            if or_warn(altered, "quotas", &mut self.missing)?.is_none() {
+                self.quotas.truncate(index);
+                break;
+            }
         }
+        let mut created = 0;
         for acls in self.acls.rchunks(ACLS_PER_REQUEST).rev() {
-            admin.create_rules(acls).await?;
+            if or_warn(admin.create_rules(acls).await, "ACLs", &mut self.missing)?.is_none() {
+                break;
+            }
+            created += acls.len();
         }
+        self.acls.truncate(created);
         Ok(())
     }
 }

@@ -64,7 +64,7 @@ impl Restore {
         }
         self.check_target(&manifest, admin).await?;
         let groups = groups::plan(&manifest, admin, &self.skip_group, self.is_partial()).await?;
-        let access = if self.is_partial() {
+        let mut access = if self.is_partial() {
             AccessPlan::default()
         } else {
             manifest.access.plan(admin).await?
