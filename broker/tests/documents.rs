@@ -262,7 +262,7 @@ fn versions(min: i16, max: i16) -> String {
 fn protocol() -> String {
     let mut text = "# Kafka APIs\n\n\
         What a broker answers on its Kafka listener, beside Apache Kafka 4.4. A broker advertises \
-        exactly this in ApiVersions; the cluster tests send every API in every version. A request in a \
+        these in ApiVersions, the telemetry APIs only with a subscription; the cluster tests send every API in every version. A request in a \
         version that is not served, or of an API that is not, closes the connection, as in Kafka.\n\n\
         *Needs* are the rights that Kafka's rules ask for. Tidelog has no rules yet: everybody has them \
         all.\n\n\
