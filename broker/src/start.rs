@@ -160,7 +160,7 @@ impl RunningBroker {
             traces: collector.map(|to| Traces::start(to, cluster.id, stopped.clone())),
             figures: Figures::default(),
             cleaner: Arc::new(CleanerStatus::default()),
-            limits: Limits::new(config.fixed.queued_max_request_bytes),
+            limits: Arc::<Limits>::default(),
             request_memory: Arc::new(RequestMemory::new(config.fixed.queued_max_request_bytes)),
             connections: connections.clone(),
             producer_ids: ProducerIds::default(),

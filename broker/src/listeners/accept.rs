@@ -35,7 +35,8 @@ pub async fn serve<S, C>(
         known = cluster.knows_the_metadata(START_WAIT) => if !known {
             tracing::warn!(
                 "no majority of brokers answered within {START_WAIT:?}; clients are served with \
-                 the metadata of before, and only super users where there are rules"
+                 the metadata of before, and only super users where there are rules; SASL listeners \
+                 close new connections until a majority answers"
             );
         },
         _ = stop.wait_for(|s| *s) => return,

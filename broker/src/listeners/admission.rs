@@ -1,4 +1,4 @@
-//! Bounds on what clients can make this broker hold.
+//! Limits the number of client connections.
 
 use super::listener::Listener;
 use crate::config::connections::Allowed;
@@ -6,16 +6,11 @@ use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Bytes one permit of the request budget stands for.
-const PERMIT_BYTES: usize = 1024;
-
-/// Counts of connections, and the budget of request bytes.
+/// Counts of connections.
+#[derive(Default)]
 pub struct Limits {
     counts: Mutex<Counts>,
-    budget: Arc<Semaphore>,
-    budget_permits: usize,
 }
 
 #[derive(Default)]
@@ -27,15 +22,6 @@ struct Counts {
 }
 
 impl Limits {
-    pub fn new(request_bytes: usize) -> Arc<Limits> {
-        let budget_permits = (request_bytes / PERMIT_BYTES).clamp(1, Semaphore::MAX_PERMITS);
-        Arc::new(Limits {
-            counts: Mutex::default(),
-            budget: Arc::new(Semaphore::new(budget_permits)),
-            budget_permits,
-        })
-    }
-
     /// Counts a connection until the guard is dropped; `None` when there are as many as are
     /// `allowed`, or as the listener takes.
     pub fn admit(
@@ -69,14 +55,6 @@ impl Limits {
 
     pub fn connections(&self) -> usize {
         self.counts.lock().total
-    }
-
-    /// Waits until `bytes` of request may be held. One request larger than the whole budget gets
-    /// all of it.
-    pub async fn take(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
-        let permits = bytes.div_ceil(PERMIT_BYTES).clamp(1, self.budget_permits);
-        let permits = u32::try_from(permits).unwrap_or(u32::MAX);
-        self.budget.clone().acquire_many_owned(permits).await.ok()
     }
 }
 
@@ -119,7 +97,7 @@ mod tests {
 
     #[test]
     fn a_listener_has_a_limit_of_its_own() {
-        let limits = Limits::new(1 << 20);
+        let limits = Arc::<Limits>::default();
         let address: IpAddr = [127, 0, 0, 1].into();
         let allowed = Allowed {
             in_all: 3,
@@ -138,7 +116,7 @@ mod tests {
 
     #[test]
     fn connections_are_counted_and_released() {
-        let limits = Limits::new(1 << 20);
+        let limits = Arc::<Limits>::default();
         let a: IpAddr = [127, 0, 0, 1].into();
         let b: IpAddr = [127, 0, 0, 2].into();
         let by = listener("PLAINTEXT", usize::MAX);

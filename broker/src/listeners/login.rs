@@ -12,11 +12,7 @@ use parking_lot::Mutex;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
-use tokio::sync::Semaphore;
 
-/// Messages this long or longer, of clients that have not logged in, that are in memory at a time.
-pub const LONG_BYTES: usize = 16 * 1024;
-const LONG_MESSAGES_MAX: usize = 32;
 /// As in Kafka: a client that logs in again sooner than that means something else.
 const RENEWAL_PAUSE: Duration = Duration::from_secs(1);
 /// [`Login::ends_after_ms`] of a login that holds for good.
@@ -29,7 +25,6 @@ pub struct Gate {
     pub settings: LoginSettings,
     /// Whose tokens are good, where any are.
     pub bearers: Option<Bearers>,
-    pub long_messages: Semaphore,
     pub accepted: AtomicU64,
     pub renewed: AtomicU64,
     pub refused: AtomicU64,
@@ -50,7 +45,6 @@ impl Gate {
             listener: listener.to_owned(),
             settings,
             bearers: bearers.transpose()?.flatten(),
-            long_messages: Semaphore::new(LONG_MESSAGES_MAX),
             accepted: AtomicU64::new(0),
             renewed: AtomicU64::new(0),
             refused: AtomicU64::new(0),
