@@ -60,6 +60,11 @@ pub enum LoginError {
 }
 
 impl FrontEnd {
+    /// False until the broker knows the current users; see [`LoginError::NotCaughtUp`].
+    pub fn can_authenticate(&self) -> bool {
+        self.clients.broker.has_caught_up()
+    }
+
     pub fn new(clients: Clients, stop: watch::Receiver<bool>) -> FrontEnd {
         FrontEnd {
             clients,

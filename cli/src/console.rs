@@ -65,6 +65,10 @@ impl House for Broker {
         FrontEnd::anybody()
     }
 
+    fn can_authenticate(&self) -> bool {
+        self.front_end.can_authenticate()
+    }
+
     fn log_in<'a>(&'a self, person: &'a Person, password: &'a str) -> BoxFuture<'a, bool> {
         async move { self.front_end.log_in(&user(person), password).await.is_ok() }.boxed()
     }

@@ -51,6 +51,11 @@ pub trait House: Send + Sync + 'static {
     /// The name of those who do not.
     fn anybody(&self) -> String;
 
+    /// False while the broker may not know the current users and passwords.
+    fn can_authenticate(&self) -> bool {
+        true
+    }
+
     /// Whether it is that person's password.
     fn log_in<'a>(&'a self, person: &'a Person, password: &'a str) -> BoxFuture<'a, bool>;
 

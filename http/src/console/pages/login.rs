@@ -87,6 +87,10 @@ async fn log_in(
     if !caller.is_private() {
         return refused(NOT_PRIVATE, given);
     }
+    if !console.house.can_authenticate() {
+        let reason = "This broker has not caught up with the cluster yet. Try again later.";
+        return refused(reason, given);
+    }
     let person = Person {
         name: given.name.clone(),
         address: caller.address,
