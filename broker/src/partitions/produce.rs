@@ -260,7 +260,7 @@ impl Deferred {
         self.in_request.turn().await;
         let mut result = self.validate(Slot::Usual, USUAL_BYTES_MAX).await?;
         if exceeds_limit(&result) {
-            let limit = decompressed_bytes_max(&self.config);
+            let limit = decompressed_bytes_max(&self.header, &self.config);
             result = self.validate(Slot::Large, limit).await?;
         }
         let batch = result?;

@@ -6,11 +6,15 @@ use bytes::{Bytes, BytesMut};
 use tidelog_storage::batch::{
     self, BatchError, BatchHeader, RecordSummary, UNCOMPRESSED_MAX, ValidatedRecords, rebuild,
 };
+use tidelog_storage::compression::Compression;
 
 /// The most invalid records that an error names; a small batch may hold millions.
 const NAMED_MAX: usize = 10_000;
-/// A batch may decompress to this multiple of `max.message.bytes`, or of 1 MiB if that is more.
-/// With default settings librdkafka is sure to decompress a third of 100 MB, and no more.
+/// The most that librdkafka decompresses with default settings (`receive.message.max.bytes`).
+const DECOMPRESSED_BYTES_DEFAULT: usize = 100_000_000;
+/// For zstd it triples its buffer until that is exceeded, so only a third is sure to be read.
+const ZSTD_BYTES_DEFAULT: usize = 30 << 20;
+/// A topic with a larger `max.message.bytes` accepts this multiple of it.
 const EXPANSION_MAX: usize = 30;
 
 /// Why the topic does not accept a batch.
@@ -60,9 +64,13 @@ pub struct Validated {
 }
 
 /// The largest decompressed size of a batch that the topic accepts.
-pub fn decompressed_bytes_max(config: &TopicConfig) -> usize {
-    let base = config.max_message_bytes.max(1 << 20);
-    base.saturating_mul(EXPANSION_MAX).min(UNCOMPRESSED_MAX)
+pub fn decompressed_bytes_max(header: &BatchHeader, config: &TopicConfig) -> usize {
+    let default = match config.compression.or(header.compression().ok()) {
+        Some(Compression::Zstd) => ZSTD_BYTES_DEFAULT,
+        _ => DECOMPRESSED_BYTES_DEFAULT,
+    };
+    let expanded = config.max_message_bytes.saturating_mul(EXPANSION_MAX);
+    expanded.clamp(default, UNCOMPRESSED_MAX)
 }
 
 /// Validates the records of a batch with a checked `header`, decompressing at most `max_bytes`.
