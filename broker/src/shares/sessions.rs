@@ -13,7 +13,7 @@ use super::in_hand::Hands;
 use crate::listeners::session::Session as Connection;
 use parking_lot::Mutex;
 use std::collections::{BTreeSet, HashMap, HashSet};
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -53,6 +53,7 @@ pub struct ShareSession<C = Connection> {
     /// Later ones have higher numbers.
     number: u64,
     opened: Instant,
+    has_acknowledged: AtomicBool,
     state: Mutex<State<C>>,
     over: watch::Sender<bool>,
     hands: Arc<Hands>,
@@ -78,6 +79,11 @@ impl<C> ShareSession<C> {
 
     pub fn member(&self) -> &Arc<str> {
         &self.key.member
+    }
+
+    /// Records that the member has processed a record in this session.
+    pub fn note_acknowledgement(&self) {
+        self.has_acknowledged.store(true, Ordering::Relaxed);
     }
 
     pub fn opened(&self) -> Instant {
@@ -226,6 +232,7 @@ impl<C> Sessions<C> {
             key: key.clone(),
             number: self.last_number.fetch_add(1, Ordering::Relaxed) + 1,
             opened: Instant::now(),
+            has_acknowledged: AtomicBool::new(false),
             state: Mutex::new(State {
                 epoch: following(FIRST_EPOCH),
                 connection: Arc::downgrade(asker.connection),

@@ -217,6 +217,23 @@ async fn clean_restarts_do_not_use_up_the_attempts_of_prefetched_jobs() -> Resul
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_close_without_any_acknowledgement_counts_for_every_job() -> Result<()> {
+    let cluster = one_broker().await?;
+    create(&cluster, 1).await?;
+    write(&cluster, 0, 10).await?;
+    for deliveries in 1..=2 {
+        let (mut worker, acquired) = restart(&cluster, 1, &[0]).await?;
+        ensure!(
+            acquired.iter().all(|job| job.1 == deliveries),
+            "{acquired:?}"
+        );
+        worker.epoch = LAST;
+        worker.acknowledge(Vec::new()).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn depth_counts_only_deliverable_records() -> Result<()> {
     let cluster = one_broker().await?;
     create(&cluster, 1).await?;

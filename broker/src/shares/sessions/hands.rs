@@ -7,6 +7,7 @@ use crate::shares::in_hand::{InHand, Reach};
 use crate::shares::{Queue, ShareError, Shares};
 use futures_util::future::join_all;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use tokio::sync::MutexGuard;
 
 impl ShareSession {
@@ -31,9 +32,10 @@ impl ShareSession {
 /// How a session ended.
 #[derive(Clone, Copy)]
 enum Ending {
-    /// The member closed it.
+    /// The member closed it after it had processed records.
     Closed,
-    /// Its connection broke, or the member replaced it.
+    /// Its connection broke, the member replaced it, or closed it without acknowledging anything. A
+    /// consumer does the last in a crash loop, where any of its records may be the cause.
     Lost,
 }
 
@@ -47,7 +49,11 @@ impl Shares {
 
     /// Ends a session at its member's request.
     pub async fn close_session(self: &Arc<Self>, session: &ShareSession) {
-        self.end_session(session, Ending::Closed).await;
+        let ending = match session.has_acknowledged.load(Ordering::Relaxed) {
+            true => Ending::Closed,
+            false => Ending::Lost,
+        };
+        self.end_session(session, ending).await;
     }
 
     async fn end_session(self: &Arc<Self>, session: &ShareSession, ending: Ending) {

@@ -33,6 +33,7 @@ pub async fn acknowledge(
         let outcome: BoxFuture<'static, _> = match checked {
             Ok(all) if all.is_empty() => Box::pin(std::future::ready(Ok(()))),
             Ok(all) => {
+                session.note_acknowledgement();
                 let queue = context.broker.shares.begun(place, session.group()).await;
                 let acknowledged = match queue {
                     Ok(Some(queue)) => {
