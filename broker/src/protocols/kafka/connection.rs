@@ -21,12 +21,14 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use std::io;
 use std::panic::AssertUnwindSafe;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_net::tls::Certificate;
 use tidelog_net::{ReadHalf, Stream, WriteHalf};
 use tokio::io::BufReader;
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::error::Elapsed;
 use tokio::time::{sleep, timeout};
 
 /// Requests of one connection that may be under way at once.
@@ -34,6 +36,8 @@ const PIPELINE: usize = 64;
 /// When the broker closes a connection, requests in flight have this long to finish. A user that
 /// removes itself still gets the response.
 const CLOSE_GRACE: Duration = Duration::from_secs(1);
+/// A response that takes longer to write is stalled.
+const STALLED_AFTER: Duration = Duration::from_secs(5);
 
 /// What all clients of this protocol share.
 #[derive(Clone)]
@@ -265,7 +269,7 @@ impl Conversation<'_> {
             let bytes_out = reply.as_ref().map_or(0, Reply::len);
             if let Some(reply) = reply {
                 let limit = session.listener.idle_max;
-                let Ok(written) = timeout(limit, write.write_pieces(reply.pieces)).await else {
+                let Ok(written) = self.write_within(limit, write, reply).await else {
                     let reason = format!("the client has not read a response within {limit:?}");
                     tracing::warn!(%session, api, "closing a connection: {reason}");
                     return Ok(());
@@ -284,6 +288,22 @@ impl Conversation<'_> {
             }
         }
         Ok(())
+    }
+
+    async fn write_within(
+        &self,
+        limit: Duration,
+        write: &mut WriteHalf,
+        reply: Reply,
+    ) -> Result<io::Result<()>, Elapsed> {
+        let mut writing = pin!(write.write_pieces(reply.pieces));
+        if let Ok(written) = timeout(STALLED_AFTER.min(limit), &mut writing).await {
+            return Ok(written);
+        }
+        self.connection.set_stalled(true);
+        let written = timeout(limit.saturating_sub(STALLED_AFTER), writing).await;
+        self.connection.set_stalled(false);
+        written
     }
 
     fn log_failure(&self, api: &str, error: &anyhow::Error) {

@@ -14,6 +14,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 const LOGIN_BYTES: usize = 16 << 20;
 const PROCESSING_BYTES: usize = 128 << 20;
+/// The estimate for a request of about 2,000 elements.
+const SMALL_PROCESSING_BYTES: usize = 1 << 20;
 const RESPONSE_BYTES: usize = 384 << 20;
 
 /// The pools of one broker.
@@ -35,7 +37,7 @@ impl RequestMemory {
         RequestMemory {
             logins: Pool::new(LOGIN_BYTES),
             frames: Pool::new(queued_max_request_bytes),
-            processing: Pool::new(PROCESSING_BYTES),
+            processing: Pool::new(PROCESSING_BYTES).with_small_bytes_max(SMALL_PROCESSING_BYTES),
             responses: Arc::new(Semaphore::new(RESPONSE_BYTES)),
             refused_response: AtomicBool::new(false),
         }
@@ -59,5 +61,20 @@ impl RequestMemory {
         self.refused_response.swap(false, Ordering::Relaxed)
             || self.frames.has_waiters()
             || self.processing.has_waiters()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt as _;
+
+    #[tokio::test]
+    async fn a_fetch_of_many_partitions_does_not_wait_for_a_full_processing_pool() {
+        let (pool, flooder) = (RequestMemory::new(1 << 20).processing, Reserve::default());
+        let take = || tokio::task::unconstrained(pool.take(2 << 20, &flooder)).now_or_never();
+        let _flood: Vec<Lease> = std::iter::from_fn(take).collect();
+        let other = Reserve::default();
+        assert!(pool.take(1000 * 512, &other).now_or_never().is_some());
     }
 }

@@ -22,6 +22,8 @@ const PERMIT_BYTES: usize = 1024;
 pub struct Pool {
     /// In permits.
     capacity: usize,
+    /// Requests up to this size may use their connection's [`Reserve`].
+    small_bytes_max: usize,
     free: Arc<Semaphore>,
     /// Large requests take from this as well as from `free`.
     large_share: Arc<Semaphore>,
@@ -72,11 +74,20 @@ impl Pool {
         let capacity = (bytes / PERMIT_BYTES).clamp(1, u32::MAX as usize);
         Pool {
             capacity,
+            small_bytes_max: SMALL_BYTES_MAX,
             free: Arc::new(Semaphore::new(capacity)),
             large_share: Arc::new(Semaphore::new(large_share_of(capacity))),
             medium_overdraft: Arc::new(Semaphore::new(1)),
             large_overdraft: Arc::new(Semaphore::new(1)),
             waiters: AtomicUsize::new(0),
+        }
+    }
+
+    /// For a pool of estimates, which are many times the size of a request.
+    pub fn with_small_bytes_max(self, small_bytes_max: usize) -> Pool {
+        Pool {
+            small_bytes_max,
+            ..self
         }
     }
 
@@ -125,7 +136,7 @@ impl Pool {
         let is_large = total_bytes > MEDIUM_BYTES_MAX;
         let (overdraft, permits_max) = match total_bytes {
             _ if is_large => (&self.large_overdraft, large_share_of(self.capacity)),
-            ..=SMALL_BYTES_MAX => (&reserve.0, self.capacity),
+            _ if total_bytes <= self.small_bytes_max => (&reserve.0, self.capacity),
             _ => (&self.medium_overdraft, self.capacity),
         };
         let missing = permits - lease.permits();

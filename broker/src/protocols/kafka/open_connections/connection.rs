@@ -14,6 +14,8 @@ use tokio::time::Instant;
 /// How long a connection may hold memory that other clients are waiting for. A fetch waits no
 /// longer than this.
 pub(super) const HOLD_MAX: Duration = Duration::from_secs(60);
+/// A connection whose response is stalled may hold this much while other clients wait for memory.
+const STALLED_BYTES_MAX: usize = 2 << 20;
 /// Responses that take less memory are not charged. A connection has one response at a time.
 const UNCHARGED_RESPONSE_BYTES: usize = 256 << 10;
 
@@ -37,6 +39,8 @@ pub enum CloseReason {
     CertificateExpired,
     #[error("it has held memory for more than {HOLD_MAX:?}, and other clients need it")]
     HoldsMemory,
+    #[error("it sends requests without reading the responses, and other clients need the memory")]
+    NotReading,
 }
 
 /// The state of one connection that its requests and the broker share.
@@ -59,6 +63,8 @@ struct State {
     requests: VecDeque<(Instant, usize)>,
     /// The response that is being built or written.
     response: Option<(Instant, OwnedSemaphorePermit)>,
+    /// Whether writing the current response has taken several seconds.
+    is_stalled: bool,
 }
 
 /// The memory of a request in flight. Requests release it in the order in which they came.
@@ -126,6 +132,10 @@ impl Connection {
         Ok(())
     }
 
+    pub fn set_stalled(&self, is_stalled: bool) {
+        self.state.lock().is_stalled = is_stalled;
+    }
+
     /// Waits until the broker wants the connection closed.
     pub async fn closed(&self) {
         let closing = self.closing.notified();
@@ -165,6 +175,11 @@ impl Connection {
     /// behind one that waits, such as a JoinGroup.
     pub(super) fn check_held_memory(&self, now: Instant) {
         let state = self.state.lock();
+        // The first request is the one being answered; a slow consumer has only that one.
+        let queued = state.requests.iter().skip(1).map(|(_, bytes)| bytes);
+        if state.is_stalled && queued.sum::<usize>() > STALLED_BYTES_MAX {
+            self.close(CloseReason::NotReading);
+        }
         let response = state.response.iter();
         let response = response.map(|(since, held)| (*since, held.num_permits()));
         let held = state.requests.iter().copied().chain(response);

@@ -86,3 +86,17 @@ fn long_held_memory_is_reclaimed_only_when_others_need_it() {
     assert_eq!(ignores_response.charge_response(&memory, MIB), Ok(()));
     assert_eq!(large_response(), Ok(()));
 }
+
+#[test]
+fn requests_behind_a_stalled_response_are_reclaimed_early() {
+    let [slow, not_reading, pipelining]: [Arc<Connection>; 3] = Default::default();
+    let _held = [&slow, &not_reading, &not_reading, &pipelining, &pipelining]
+        .map(|connection| connection.hold(Default::default(), 3 * MIB));
+    slow.set_stalled(true);
+    not_reading.set_stalled(true);
+    let reasons = [slow, not_reading, pipelining].map(|connection| {
+        connection.check_held_memory(Instant::now());
+        connection.close_reason()
+    });
+    assert_eq!(reasons, [None, Some(CloseReason::NotReading), None]);
+}
