@@ -31,8 +31,9 @@ pub(super) const DELIVERY_LIMIT: i64 = 5;
 const LOCK: Duration = Duration::from_secs(3);
 /// Before a record that was given back comes again, at most.
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
-/// Whoever has asked for so long, and got nothing, knows that nothing is left.
-const QUIET: Duration = Duration::from_millis(4_500);
+/// A member that gets nothing for this long knows that nothing is left. It exceeds the lock, the
+/// backoff, and the four seconds by which the fifth broker delays a final delivery.
+const QUIET: Duration = Duration::from_millis(8_500);
 /// A queue must be empty this long after it was last written to.
 const DRAIN_LIMIT: Duration = Duration::from_secs(36);
 /// A connection that is silent for so long is given up.
