@@ -50,13 +50,14 @@ enum Command {
         #[arg(long, value_name = "USER")]
         owner: Vec<String>,
     },
-    /// Postpone the expiry of a delegation token
+    /// Renew a delegation token
     #[command(after_help = "Example:\n  tidelog token renew 5d0QhXN2RvmWkXg1vXoT6A --period 12h")]
     Renew {
         /// The token's ID
         #[arg(allow_hyphen_values = true)]
         id: String,
-        /// The time from now until it expires; by default delegation.token.expiry.time.ms
+        /// The time from now until it expires; at most and by default
+        /// delegation.token.expiry.time.ms
         #[arg(long, value_name = "TIME", value_parser = some_seconds)]
         period: Option<u64>,
     },

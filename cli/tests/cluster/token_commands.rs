@@ -46,8 +46,9 @@ async fn tokens_are_created_listed_renewed_and_expired() -> Result<()> {
     let listed = as_ann(&["token", "list"])?;
     ensure!(listed.contains(id) && listed.contains("cid") && !listed.contains(secret));
 
-    let renewed = as_json(&["token", "renew", id, "--period", "2d"])?;
-    ensure!(renewed["expires_ms"].as_i64() >= Some(issued_ms + 2 * 86_400_000));
+    let renewed = as_json(&["token", "renew", id, "--period", "2h"])?;
+    let lifetime_ms = renewed["expires_ms"].as_i64().context("a time")? - issued_ms;
+    ensure!((7_200_000..86_400_000).contains(&lifetime_ms), "{renewed}");
     let expire = ["token", "expire", id];
     let error = refused(&expire, run("bob", &expire)?)?;
     ensure!(error.contains("there is no delegation token"), "{error}");
