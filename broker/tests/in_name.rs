@@ -159,15 +159,18 @@ async fn where_the_audit_log_is_required_and_full_nobody_is_served() -> Result<(
     // The system's own full disk.
     let full = ["audit.log.file=/dev/full", "audit.log.required=true"];
     let [one, two] = brokers(folder.path(), &full).await?;
-    let topics = (0..15_000).map(|number| {
+    let topics = (0..1_000).map(|number| {
         let name = name(format!("secret-{number}"));
         MetadataRequestTopic::default().with_name(Some(name))
     });
     let ask = MetadataRequest::default().with_topics(Some(topics.collect()));
-    let ann = client("ann")?;
     let deadline = Instant::now() + LIMIT;
+    let mut users = 0;
     let refused = loop {
-        let asked = ann.ask(&one.broker.cluster, BrokerId(1), (&ask, 12), LIMIT);
+        // The denials of one user are summarized, so they cannot fill the log's queue.
+        users += 1;
+        let user = client(&format!("user-{users}"))?;
+        let asked = user.ask(&one.broker.cluster, BrokerId(1), (&ask, 12), LIMIT);
         match asked.await {
             Err(refused) if refused.error == ResponseError::KafkaStorageError => break refused,
             _ => assert!(Instant::now() < deadline, "it goes on without the log"),
