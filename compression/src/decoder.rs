@@ -43,7 +43,8 @@ enum Codec<'a> {
     GzipMember(Box<GzDecoder<&'a [u8]>>),
     Gzip(Box<MultiGzDecoder<&'a [u8]>>),
     Snappy(snappy::Blocks<'a>),
-    Lz4(Box<lz4_flex::frame::FrameDecoder<&'a [u8]>>, Framing),
+    Lz4(Box<lz4_flex::frame::FrameDecoder<&'a [u8]>>),
+    Lz4Frame(lz4_frame::Frame<'a>),
     Zstd(Zstd<'a>),
 }
 
@@ -66,12 +67,10 @@ impl<'a> Decoder<'a> {
                 Codec::GzipMember(GzDecoder::new(input).into())
             }
             (Compression::Snappy, _) => Codec::Snappy(snappy::Blocks::new(input, framing)?),
-            (Compression::Lz4, _) => {
-                if framing == Framing::Portable {
-                    lz4_frame::check_portable(input)?;
-                }
-                Codec::Lz4(lz4_flex::frame::FrameDecoder::new(input).into(), framing)
+            (Compression::Lz4, Framing::Any) => {
+                Codec::Lz4(lz4_flex::frame::FrameDecoder::new(input).into())
             }
+            (Compression::Lz4, Framing::Portable) => Codec::Lz4Frame(lz4_frame::Frame::new(input)?),
             (Compression::Zstd, _) => Codec::Zstd(Zstd::new(input, max_bytes)?),
         };
         Ok(Decoder {
@@ -120,15 +119,12 @@ impl<'a> Decoder<'a> {
                 chunk.clear();
                 while chunk.is_empty() && blocks.append_next(chunk, room)? {}
             }
-            Codec::Lz4(decoder, framing) => {
+            Codec::Lz4Frame(frame) => frame.read_block(chunk)?,
+            Codec::Lz4(decoder) => {
                 use std::io::BufRead as _;
                 chunk.clear();
                 chunk.extend_from_slice(decoder.fill_buf()?);
                 decoder.consume(chunk.len());
-                let stopped_early = chunk.is_empty() && !decoder.get_ref().is_empty();
-                if stopped_early && *framing == Framing::Portable {
-                    return Err(invalid("an LZ4 block is empty"));
-                }
             }
             Codec::Zstd(decoder) => decoder.read_chunk(chunk)?,
         }

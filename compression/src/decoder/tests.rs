@@ -91,3 +91,25 @@ fn a_large_zstd_window_needs_a_large_limit() {
     let decoded = decode(Compression::Zstd, &frame, 30 << 20, Framing::Portable);
     assert_eq!(decoded.unwrap(), b"records");
 }
+
+#[test]
+fn lz4_frames_of_every_block_size_are_read_and_their_checksums_verified() {
+    use lz4_flex::frame::BlockSize::{Max1MB, Max4MB, Max64KB, Max256KB};
+    use lz4_flex::frame::{FrameEncoder, FrameInfo};
+    let text: String = (0..40_000).map(|number| format!("{number},")).collect();
+    for block_size in [Max64KB, Max256KB, Max1MB, Max4MB] {
+        for bytes in [text.as_bytes(), &vec![0; 900_000], b"x"] {
+            let info = FrameInfo::new().block_size(block_size);
+            let mut encoder =
+                FrameEncoder::with_frame_info(info.content_checksum(true), Vec::new());
+            encoder.write_all(bytes).unwrap();
+            let frame = encoder.finish().unwrap();
+            assert!(portable(Compression::Lz4, &frame).unwrap() == bytes);
+            for checksum_at in [6, frame.len() - 1] {
+                let mut corrupt = frame.clone();
+                corrupt[checksum_at] ^= 1;
+                assert!(portable(Compression::Lz4, &corrupt).is_err());
+            }
+        }
+    }
+}
