@@ -36,11 +36,13 @@ kafka_messages() {
     cargo test --manifest-path "$REPO/Cargo.toml" --workspace --test documents --test generated definitions -- --ignored
 }
 
-# An authority and a certificate for 127.0.0.1, as PEM.
+# A CA, a certificate that it issues for 127.0.0.1, and an unrelated CA, as PEM.
 make_certificates() {
   local dir=$1
   openssl req -x509 -newkey rsa:2048 -nodes -days 2 -subj "/CN=interop authority" \
     -keyout "$dir/ca.key" -out "$dir/ca.pem"
+  openssl req -x509 -newkey rsa:2048 -nodes -days 2 -subj "/CN=unrelated authority" \
+    -keyout "$dir/unrelated-ca.key" -out "$dir/unrelated-ca.pem"
   openssl req -newkey rsa:2048 -nodes -subj "/CN=127.0.0.1" -keyout "$dir/broker.key" -out "$dir/broker.csr"
   openssl x509 -req -in "$dir/broker.csr" -CA "$dir/ca.pem" -CAkey "$dir/ca.key" -CAcreateserial -days 2 \
     -extfile <(printf 'subjectAltName=IP:127.0.0.1\nbasicConstraints=CA:FALSE') -out "$dir/broker.crt"

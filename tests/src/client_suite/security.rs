@@ -123,7 +123,10 @@ pub async fn certificates_are_shown_and_checked(bootstrap: &str) -> Result<()> {
     let (authority, chain, key) = (read("ca.pem")?, read("broker.crt")?, read("broker.key")?);
     let identity = TlsConfig::with_identity(&authority, &chain, &key)?;
     write_and_read(listener(bootstrap, 2)?.with_tls(identity)).await?;
-    let distrusting = TlsConfig::trusting(&chain)?;
+    // As in Java, a certificate that is itself in the truststore is trusted.
+    let pinning = TlsConfig::with_identity(&chain, &chain, &key)?;
+    Admin::new(listener(bootstrap, 2)?.with_tls(pinning)).await?;
+    let distrusting = TlsConfig::trusting(&read("unrelated-ca.pem")?)?;
     let error = Admin::new(listener(bootstrap, 1)?.with_tls(distrusting)).await;
     let error = error.err().context("it was trusted")?;
     ensure!(matches!(error, Error::Authentication { .. }), "{error}");
