@@ -141,10 +141,10 @@ partition_failures() {
 fuzz() {
   local target log
   install_tool cargo-fuzz || return 1
-  for target in $(cargo +nightly metadata --no-deps --format-version 1 --manifest-path fuzz/Cargo.toml |
+  for target in $(cargo +nightly metadata --no-deps --format-version 1 --manifest-path tests/fuzz/Cargo.toml |
     python3 -c 'import json, sys; [print(t["name"]) for p in json.load(sys.stdin)["packages"] for t in p["targets"] if "bin" in t["kind"]]'); do
     log=$LOGS/fuzz-$target.txt
-    if ! PATH="$TOOLS/bin:$PATH" cargo +nightly fuzz run "$target" -- -max_total_time="$1" -rss_limit_mb=2048 -print_final_stats=1 > "$log" 2>&1; then
+    if ! PATH="$TOOLS/bin:$PATH" cargo +nightly fuzz run --fuzz-dir tests/fuzz "$target" -- -max_total_time="$1" -rss_limit_mb=2048 -print_final_stats=1 > "$log" 2>&1; then
       tail -n 40 "$log"
       return 1
     fi

@@ -15,8 +15,8 @@ use tidelog_broker::front_end::{FrontEnd, User, is_internal};
 use tidelog_broker::http;
 use tidelog_broker::security;
 use tidelog_client::{ByteStream, Operation, ResourceKind, TopicPartition};
-use tidelog_http::figures::{Cluster, Replica, Series, TopicTraffic};
-use tidelog_http::{Caller, House, Listed, Person, routes};
+use tidelog_console::figures::{Cluster, Replica, Series, TopicTraffic};
+use tidelog_console::{Caller, House, Listed, Person, routes};
 
 /// The pages of a broker.
 pub fn pages(front_end: FrontEnd) -> Router {

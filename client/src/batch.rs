@@ -14,7 +14,7 @@ use crate::record::{ConsumerRecord, Header, Record};
 use crate::topic_partition::TopicPartition;
 use bytes::{Buf, Bytes};
 use crc_fast::{CrcAlgorithm, checksum};
-use tidelog_compression::Compression;
+use tidelog_records::Compression;
 
 /// Bytes of a batch before its records.
 pub(crate) const HEADER_BYTES: usize = 61;

@@ -7,7 +7,7 @@ use crate::security::Sasl;
 use crate::waits::WaitHook;
 use std::sync::Arc;
 use std::time::Duration;
-use tidelog_address::Address;
+use tidelog_values::address::Address;
 
 /// How to reach a cluster.
 #[derive(Debug, Clone)]

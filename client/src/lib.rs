@@ -77,7 +77,7 @@ pub use security::{Sasl, ScramHash};
 #[cfg(feature = "tls")]
 pub use security::{TlsBuilder, TlsConfig};
 pub use share::{Acknowledgement, Job, ShareConfig, ShareConsumer, Verdict, Worker};
-pub use tidelog_compression::Compression;
+pub use tidelog_records::Compression;
 pub use topic_partition::TopicPartition;
 pub use trace::{NotATraceparent, TraceContext};
 pub use waits::WaitHook;

@@ -24,7 +24,7 @@ use std::fmt;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use tidelog_compression::Compression;
+use tidelog_records::Compression;
 use tidelog_proto_kafka::{ShareAcknowledgeRequest, ShareFetchRequest};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 

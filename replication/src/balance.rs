@@ -7,7 +7,7 @@ use crate::node::NodeShared;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tidelog_proto::peer::{self as wire, message::Body};
+use tidelog_proto_peer::peer::{self as wire, message::Body};
 use tidelog_storage::ids::GroupId;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};

@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tidelog_proto::peer::{self as wire, message::Body};
+use tidelog_proto_peer::peer::{self as wire, message::Body};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
-use tidelog_proto::peer::{Call, message::Body};
+use tidelog_proto_peer::peer::{Call, message::Body};
 
 /// Answers the calls of other brokers, and of this one to itself; implemented by the broker crate.
 pub trait Calls: Send + Sync + 'static {

@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use std::io;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use tidelog_proto::peer::{self as wire, message::Body};
+use tidelog_proto_peer::peer::{self as wire, message::Body};
 use tidelog_storage::batch::BatchHeader;
 use tidelog_storage::error::StorageError;
 use tidelog_storage::ids::GroupId;

@@ -7,7 +7,7 @@ use crate::group::Group;
 use crate::node::NodeShared;
 use std::sync::Arc;
 use std::time::Duration;
-use tidelog_proto::peer as wire;
+use tidelog_proto_peer::peer as wire;
 use tokio::sync::watch;
 use tokio::time::sleep_until;
 

@@ -12,7 +12,7 @@ use crate::rebuild::ReplicaState;
 use crate::transport::{Handler, ReplyTo};
 use crate::types::*;
 use std::sync::{Arc, Weak};
-use tidelog_proto::peer::{self as wire, message::Body};
+use tidelog_proto_peer::peer::{self as wire, message::Body};
 use tidelog_storage::error::StorageError;
 use tidelog_storage::ids::GroupId;
 use tokio::time::Instant;

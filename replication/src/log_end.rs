@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use tidelog_proto::peer::{self as wire, message::Body};
+use tidelog_proto_peer::peer::{self as wire, message::Body};
 use tokio::time::{Instant, timeout};
 
 /// A lease that is in use is renewed at this age, so that fetches do not wait for renewals.

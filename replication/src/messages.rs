@@ -4,7 +4,7 @@ use crate::ids::BrokerId;
 use crate::raft::{Answer, Append, Ask, Ballot};
 use crate::state_machine::Manifest;
 use crate::types::*;
-use tidelog_proto::peer::{self as wire, append_reply::Outcome, message::Body};
+use tidelog_proto_peer::peer::{self as wire, append_reply::Outcome, message::Body};
 
 /// What a leader has sent in place of its log.
 pub struct Offer {

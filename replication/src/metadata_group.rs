@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tidelog_proto::peer::{self as wire, message::Body};
+use tidelog_proto_peer::peer::{self as wire, message::Body};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 

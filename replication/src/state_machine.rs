@@ -11,7 +11,7 @@ use prost::Message as _;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use tidelog_proto::peer;
+use tidelog_proto_peer::peer;
 use tidelog_storage::error::StorageError;
 use tidelog_storage::log::{AppendBatch, AppendOutcome, PartitionLog, ShareChange};
 use tokio::sync::Notify;

@@ -6,7 +6,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use prost::Message as _;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use tidelog_proto::peer;
+use tidelog_proto_peer::peer;
 use tidelog_storage::journal::EntryRecord;
 use tidelog_storage::log::{BatchOrigin, ProducerExpiry, ProducerRejection};
 

@@ -5,9 +5,9 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 
-#[path = "../../fuzz/checks/journal_reader.rs"]
+#[path = "../../tests/fuzz/checks/journal_reader.rs"]
 mod journal_reader;
-#[path = "../../fuzz/checks/record_batch.rs"]
+#[path = "../../tests/fuzz/checks/record_batch.rs"]
 mod record_batch;
 
 /// One change of some bytes.

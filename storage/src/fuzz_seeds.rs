@@ -16,7 +16,7 @@ type Seeds = Vec<(&'static str, Vec<u8>)>;
 
 pub fn corpus(target: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../fuzz/corpus")
+        .join("../tests/fuzz/corpus")
         .join(target)
 }
 
@@ -103,7 +103,7 @@ fn batch_seeds() -> Seeds {
 }
 
 #[test]
-#[ignore = "writes fuzz/corpus"]
+#[ignore = "writes tests/fuzz/corpus"]
 fn write_seeds() {
     for (target, seeds) in [
         ("journal_reader", journal_seeds()),

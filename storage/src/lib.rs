@@ -15,7 +15,7 @@ pub mod ids;
 pub mod journal;
 pub mod log;
 
-pub use tidelog_compression as compression;
+pub use tidelog_records as compression;
 
 // What the fuzzer checks names this crate as the fuzzer does.
 #[cfg(test)]

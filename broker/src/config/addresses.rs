@@ -302,7 +302,7 @@ fn parse_seeds(text: &str) -> Result<Vec<PeerAddress>, String> {
         let broker = BrokerId(id.ok_or_else(|| wrong("the id is a number from 0 on"))?);
         let address: Address = address
             .parse()
-            .map_err(|e: tidelog_address::AddressError| wrong(&e.to_string()))?;
+            .map_err(|e: tidelog_values::address::AddressError| wrong(&e.to_string()))?;
         if seeds.iter().any(|s| s.broker == broker) {
             return Err(format!("broker {broker} is named twice"));
         }

@@ -6,7 +6,7 @@ use super::table::broker_name;
 use super::{BrokerConfig, ConfigError};
 use std::path::PathBuf;
 use std::time::Duration;
-use tidelog_fetch::Authorities;
+use tidelog_http_client::Authorities;
 
 const AUTHORITIES: &str = broker_name("https.ca.location");
 const SKEW: &str = broker_name("sasl.oauthbearer.clock.skew.seconds");
@@ -115,7 +115,7 @@ fn place(url: &str, trusted: Authorities) -> Result<KeyPlace, String> {
             None => Err("write a file as file:///PATH, from the root on".to_owned()),
         };
     }
-    tidelog_fetch::check(url).map_err(|error| format!("{error}, or file:///PATH"))?;
+    tidelog_http_client::check(url).map_err(|error| format!("{error}, or file:///PATH"))?;
     let url = url.to_owned();
     Ok(KeyPlace::Server { url, trusted })
 }

@@ -6,7 +6,7 @@ use super::endpoint;
 use super::table::{BROKER, CLIENT_METRICS, GROUP, Kind, Setting, TOPIC, TopicSetting};
 use crate::metadata::changes::check_topic_name;
 use crate::shares::Beginning;
-use tidelog_amounts::plain_number;
+use tidelog_values::units::plain_number;
 
 /// The broker setting `name`.
 pub fn broker_setting(name: &str) -> Option<&'static Setting> {

@@ -4,7 +4,7 @@ use super::table::broker_name;
 use super::{BrokerConfig, Secret};
 use axum::http::{HeaderName, HeaderValue};
 use percent_encoding::percent_decode_str;
-use tidelog_fetch::Authorities;
+use tidelog_http_client::Authorities;
 
 const ENDPOINT: &str = broker_name("otel.exporter.otlp.endpoint");
 const HEADERS: &str = broker_name("otel.exporter.otlp.headers");
@@ -32,7 +32,7 @@ impl BrokerConfig {
         if endpoint.is_empty() {
             return Ok(None);
         }
-        tidelog_fetch::check(endpoint).map_err(|error| (ENDPOINT, error.to_string()))?;
+        tidelog_http_client::check(endpoint).map_err(|error| (ENDPOINT, error.to_string()))?;
         let headers = headers(fixed.otel_exporter_otlp_headers.reveal());
         let base = endpoint.strip_suffix(PATH).unwrap_or(endpoint);
         Ok(Some(CollectorSettings {

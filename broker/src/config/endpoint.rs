@@ -2,7 +2,7 @@
 
 use super::Address;
 use std::fmt;
-use tidelog_address::AddressError;
+use tidelog_values::address::AddressError;
 
 /// The name of an address that has none, which is also Kafka's protocol without TLS and login.
 pub const PLAINTEXT: &str = "PLAINTEXT";

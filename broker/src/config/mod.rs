@@ -31,7 +31,7 @@ pub use endpoint::Endpoint;
 pub use per_listener::{HTTP, PEERS};
 pub use secret::Secret;
 pub use settings::{LiveSettings, Settings};
-pub use tidelog_address::Address;
+pub use tidelog_values::address::Address;
 pub use topic::TopicConfig;
 
 use crate::metadata::image::{DECOMMISSION, MAINTENANCE};

@@ -4,7 +4,7 @@ use super::principal::Principal;
 use super::rights::{Operation, Resource};
 use std::fmt;
 use std::net::IpAddr;
-use tidelog_address::hosts;
+use tidelog_values::hosts;
 
 /// Everyone, every name, every address.
 pub const ANY: &str = "*";

@@ -8,7 +8,7 @@ use super::shared_set::SharedSet;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
-use tidelog_address::hosts;
+use tidelog_values::hosts;
 
 /// Where more than one of so many rules has changed, an index is made anew.
 const REBUILT_ABOVE: usize = 4;

@@ -9,7 +9,7 @@ use prost::Message as _;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tidelog_fetch::{Answer, Fetcher};
+use tidelog_http_client::{Answer, Fetcher};
 use tidelog_replication::BrokerId;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};

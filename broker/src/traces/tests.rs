@@ -7,7 +7,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tidelog_fetch::Authorities;
+use tidelog_http_client::Authorities;
 use tidelog_replication::{Appended, ProposeError};
 use tidelog_storage::batch::BatchBuilder;
 use tidelog_storage::batch::rebuild::recompressed;

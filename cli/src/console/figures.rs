@@ -5,7 +5,7 @@ use tidelog_broker::figures::Figure as Told;
 use tidelog_broker::figures::cluster::{BrokerState, ClusterState};
 use tidelog_broker::peer_calls::{ToldFigures, ToldReplica, ToldSeries, TopicIndex};
 use tidelog_client::TopicPartition;
-use tidelog_http::figures::{
+use tidelog_console::figures::{
     Broker, Busy, Cluster, Figure, Late, Replica, Series, Stuck, TopicTraffic,
 };
 
@@ -40,7 +40,7 @@ fn broker(state: BrokerState) -> Broker {
     }
 }
 
-fn told(told: ToldFigures) -> tidelog_http::figures::Told {
+fn told(told: ToldFigures) -> tidelog_console::figures::Told {
     let series = told.series.into_iter();
     let series = series.filter_map(|one| Some((figure(one.figure)?, self::series(one))));
     let busiest = told.busiest.into_iter().map(|one| Busy {
@@ -58,7 +58,7 @@ fn told(told: ToldFigures) -> tidelog_http::figures::Told {
         records: count(one.records),
         trouble: one.trouble,
     });
-    tidelog_http::figures::Told {
+    tidelog_console::figures::Told {
         version: told.version,
         started_ms: told.started_ms,
         stored_bytes: count(told.stored_bytes),

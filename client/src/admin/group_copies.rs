@@ -11,7 +11,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse, TopicName};
 use std::time::{SystemTime, UNIX_EPOCH};
-use tidelog_compression::Compression;
+use tidelog_records::Compression;
 
 /// The last header of such a record, with the group's name.
 const GROUP: &str = "__dlq.redrive.group";

@@ -13,7 +13,7 @@ use futures_util::future::join_all;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
-use tidelog_compression::Compression;
+use tidelog_records::Compression;
 use tokio::time::{Instant, timeout_at};
 
 /// Of one answer; exceeded only by a single larger batch.

@@ -17,7 +17,7 @@ use crate::record::ConsumerRecord;
 use crate::topic_partition::TopicPartition;
 use bytes::{Buf, Bytes};
 use crc_fast::{CrcAlgorithm, checksum};
-use tidelog_compression::Compression;
+use tidelog_records::Compression;
 
 /// Of a message in format 0.
 const NO_TIMESTAMP: i64 = -1;

@@ -3,7 +3,7 @@
 use crate::error::{Error, Result};
 use crate::partitioner::Partitioner;
 use std::time::Duration;
-use tidelog_compression::Compression;
+use tidelog_records::Compression;
 
 /// Who must have a record before it counts as written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -23,7 +23,7 @@ use hanging::OnTheirWay;
 use kafka_protocol::messages::{InitProducerIdRequest, ProducerId};
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
-use tidelog_compression::Compression;
+use tidelog_records::Compression;
 use tokio::time::{Instant, sleep_until};
 use too_large::Divided;
 use unreachable::Unreachable;

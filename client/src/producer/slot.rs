@@ -236,7 +236,7 @@ mod tests {
     use crate::batch::BatchBuilder;
     use crate::record::Record;
     use std::time::Duration;
-    use tidelog_compression::Compression;
+    use tidelog_records::Compression;
 
     fn batch(number: u64) -> Batch {
         let builder = BatchBuilder::new(&Record::new("t", "v"), 0, Vec::new());

@@ -18,7 +18,7 @@ use kafka_protocol::protocol::StrBytes;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::time::Duration;
-use tidelog_compression::Compression;
+use tidelog_records::Compression;
 
 const BATCH_BYTES_MAX: usize = 10_000;
 const INVALID_RECORD: ErrorCode = ErrorCode(87);

@@ -4,7 +4,7 @@ use super::survey::Bounds;
 use crate::types::{LogId, log_id_from_proto};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use tidelog_proto::peer::{self as wire, message::Body};
+use tidelog_proto_peer::peer::{self as wire, message::Body};
 use tokio::time::Instant;
 
 /// How far a replica is on its way to being an ordinary member.

@@ -5,7 +5,7 @@ use crate::group::Group;
 use crate::ids::BrokerId;
 use crate::node::NodeShared;
 use std::time::Duration;
-use tidelog_proto::peer::{self as wire, message::Body};
+use tidelog_proto_peer::peer::{self as wire, message::Body};
 use tidelog_storage::ids::GroupId;
 use tokio::time::Instant;
 

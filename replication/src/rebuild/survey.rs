@@ -6,7 +6,7 @@ use crate::raft::Raft;
 use crate::raft::members::GroupMembership;
 use crate::types::*;
 use std::collections::{BTreeMap, BTreeSet};
-use tidelog_proto::peer as wire;
+use tidelog_proto_peer::peer as wire;
 
 /// One replica's response to `RebuildState`.
 #[derive(Debug, Clone, Default, Hash)]

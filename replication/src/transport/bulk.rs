@@ -16,7 +16,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use prost::Message as _;
 use std::io::{self, IoSlice};
 use std::sync::Arc;
-use tidelog_proto::peer::{Envelope, Message, message::Body};
+use tidelog_proto_peer::peer::{Envelope, Message, message::Body};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 
 /// What a connection begins with; gRPC begins with `PRI`.
@@ -205,7 +205,7 @@ pub fn alone(body: Body) -> Envelope {
 mod tests {
     use super::*;
     use proptest::prelude::*;
-    use tidelog_proto::peer::{AppendRequest, Entry, ReadLogReply};
+    use tidelog_proto_peer::peer::{AppendRequest, Entry, ReadLogReply};
 
     fn body() -> impl Strategy<Value = Bytes> {
         let size = prop_oneof![Just(0), 1..2 * BODY_BYTES_MIN, Just(70_000_usize)];

@@ -30,8 +30,8 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
-use tidelog_proto::peer::refused::Kind;
-use tidelog_proto::peer::{self as wire, message::Body};
+use tidelog_proto_peer::peer::refused::Kind;
+use tidelog_proto_peer::peer::{self as wire, message::Body};
 use tokio::sync::watch;
 use tokio::time::Instant;
 

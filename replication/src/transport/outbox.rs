@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use std::collections::VecDeque;
 use std::sync::Arc;
-use tidelog_proto::peer::{Envelope, Message};
+use tidelog_proto_peer::peer::{Envelope, Message};
 use tokio::sync::{Notify, Semaphore, TryAcquireError};
 
 /// Most bytes of requests with a payload that wait for one stream.

@@ -7,7 +7,7 @@ use super::Identity;
 use crate::ids::BrokerId;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
-use tidelog_proto::peer::refused::Kind;
+use tidelog_proto_peer::peer::refused::Kind;
 use tokio::sync::watch;
 
 pub struct Refusals {

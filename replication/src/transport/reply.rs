@@ -2,7 +2,7 @@
 
 use super::outbox::Outbox;
 use std::sync::Arc;
-use tidelog_proto::peer::{Message, Refused, TransferLeaderReply, message::Body};
+use tidelog_proto_peer::peer::{Message, Refused, TransferLeaderReply, message::Body};
 
 /// Where the reply to one message goes, from any thread. Who asked is refused when this is dropped.
 pub struct ReplyTo {
@@ -80,7 +80,7 @@ impl Drop for ReplyTo {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tidelog_proto::peer::BarrierReply;
+    use tidelog_proto_peer::peer::BarrierReply;
 
     #[tokio::test]
     async fn every_question_gets_one_answer() {

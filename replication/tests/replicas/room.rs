@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
-use tidelog_proto::peer::Vote;
+use tidelog_proto_peer::peer::Vote;
 use tidelog_replication::{
     BrokerId, GroupId, MetadataMachine, Node, NodeConfig, Partition, PartitionSpec, PeerAddress,
     ProposeError, Role, Wanted,

@@ -296,7 +296,7 @@ impl Conversation<'_> {
         write: &mut WriteHalf,
         reply: Reply,
     ) -> Result<io::Result<()>, Elapsed> {
-        let mut writing = pin!(write.write_pieces(reply.pieces));
+        let mut writing = pin!(write.write_pieces(reply.into_buffers()));
         if let Ok(written) = timeout(STALLED_AFTER.min(limit), &mut writing).await {
             return Ok(written);
         }

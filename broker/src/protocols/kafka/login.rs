@@ -101,7 +101,7 @@ async fn talk(
             if login.is_outdated() {
                 return Ok(None);
             }
-            write.write_pieces(reply.pieces).await
+            write.write_pieces(reply.into_buffers()).await
         };
         if written.is_err() || write.flush().await.is_err() || login.is_refused() {
             return Ok(None);

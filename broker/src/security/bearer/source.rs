@@ -7,7 +7,7 @@ use crate::config::bearer::{KeyPlace, KeySettings};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use tidelog_fetch::{FetchError, Fetcher, check};
+use tidelog_http_client::{FetchError, Fetcher, check};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};

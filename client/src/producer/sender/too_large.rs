@@ -10,7 +10,7 @@ use crate::record::Record;
 use crate::topic_partition::TopicPartition;
 use bytes::Bytes;
 use std::io;
-use tidelog_compression::Compression;
+use tidelog_records::Compression;
 use tokio::time::Instant;
 
 /// No batch has more: its length is an `i32`.

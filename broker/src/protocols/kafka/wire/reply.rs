@@ -5,7 +5,10 @@ use bytes::{BufMut, BytesMut};
 use kafka_protocol::messages::ResponseHeader;
 use kafka_protocol::protocol::{Encodable, HeaderVersion, Message};
 use std::future::Future;
+use std::ops::Deref;
+use std::os::fd::{AsFd, BorrowedFd};
 use std::pin::Pin;
+use tidelog_net::SendBuffer;
 use tidelog_storage::log::Slice;
 
 /// The bytes of the answer, or `None` where the client expects none.
@@ -45,7 +48,33 @@ pub struct Reply {
     pub pieces: Vec<Slice>,
 }
 
+/// A part of a response, as the network sends it.
+pub struct ResponseBuffer(Slice);
+
+impl Deref for ResponseBuffer {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+impl SendBuffer for ResponseBuffer {
+    fn file_position(&self) -> Option<(BorrowedFd<'_>, u64)> {
+        let (file, position) = self.0.place()?;
+        Some((file.as_fd(), position))
+    }
+
+    fn advance(&mut self, count: usize) {
+        self.0.advance(count);
+    }
+}
+
 impl Reply {
+    pub fn into_buffers(self) -> Vec<ResponseBuffer> {
+        self.pieces.into_iter().map(ResponseBuffer).collect()
+    }
+
     pub fn len(&self) -> usize {
         self.pieces.iter().map(|piece| piece.len()).sum()
     }

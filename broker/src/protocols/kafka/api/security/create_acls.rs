@@ -10,7 +10,7 @@ use crate::security::{CLUSTER, Operation, Pattern, Resource, Rule};
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::create_acls_response::AclCreationResult;
 use kafka_protocol::messages::{CreateAclsRequest, CreateAclsResponse};
-use tidelog_address::hosts;
+use tidelog_values::hosts;
 
 impl Layout for CreateAclsRequest {
     const LAYOUT: Shape = shape(2, &[structs(ACL)]);

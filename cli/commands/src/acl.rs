@@ -1,0 +1,396 @@
+//! `tidelog acl`: who may do what, typed as options ([`rights`]).
+
+mod missing;
+mod rights;
+
+pub use missing::{note_purpose, note_user, remedy};
+pub use tidelog_ops::acl::words::quoted;
+
+use crate::color::plain;
+use crate::output::{Table, Target};
+use anyhow::{Result, bail};
+use clap::{Args, Subcommand};
+use rights::{Actions, Sets, Things, rights};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::net::IpAddr;
+use tidelog_client::{Admin, NameFilter, NamePattern, Rule, RuleFilter};
+use tidelog_ops::acl::words::{self, host, names, option, sentence, user, word};
+use tidelog_ops::acl::{verdict, warnings};
+
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Examples:\n  tidelog acl add --user ann --topic orders --read --write\n  \
+                        tidelog acl test --user ann --topic orders --write"
+)]
+pub struct Acl {
+    #[command(flatten)]
+    target: Target,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// List rules: all, those for a user, or those that count for a thing
+    #[command(after_help = "Examples:\n  tidelog acl list\n  tidelog acl list --topic orders")]
+    List(List),
+    /// Allow something, or forbid it
+    #[command(
+        after_help = "Examples:\n  tidelog acl add --user ann --topic orders --read --write\n  \
+                      tidelog acl add --user app --consumer --topic 'orders-*' --group shop\n  \
+                      tidelog acl add --user app --transactional --topic orders --transactional-id app\n  \
+                      tidelog acl add --user '*' --topic secret --all --deny"
+    )]
+    Add(Box<Add>),
+    /// Remove rules
+    ///
+    /// Those that `acl add` makes with the same options, whatever their host unless one is given;
+    /// without a right, all about the things named; without a thing, all for the user.
+    #[command(
+        after_help = "Examples:\n  tidelog acl remove --user ann --topic orders --write\n  \
+                      tidelog acl remove --user ann"
+    )]
+    Remove(Box<Remove>),
+    /// Say whether a user may do something, and which rule decides
+    ///
+    /// Fails when it may not.
+    #[command(
+        after_help = "Example:\n  tidelog acl test --user ann --topic orders --write --host 10.0.0.7"
+    )]
+    Test(Box<Test>),
+}
+
+#[derive(Debug, Args)]
+struct List {
+    /// Only rules for this user
+    #[arg(long, value_name = "NAME")]
+    user: Option<String>,
+    #[command(flatten)]
+    things: Things,
+}
+
+#[derive(Debug, Args)]
+struct Add {
+    /// Who; '*' is everybody. Of a certificate it is the whole name, as the broker's log shows it.
+    /// May be given several times
+    #[arg(long, required = true, value_name = "NAME")]
+    user: Vec<String>,
+    /// Only from this IP address, or from this network such as 10.0.0.0/8, which Apache Kafka knows
+    /// since 4.4; may be given several times
+    #[arg(long, value_name = "IP", value_parser = host)]
+    host: Vec<String>,
+    /// Forbid it, whatever other rules allow
+    #[arg(long)]
+    deny: bool,
+    #[command(flatten)]
+    things: Things,
+    #[command(flatten)]
+    actions: Actions,
+    #[command(flatten)]
+    sets: Sets,
+}
+
+#[derive(Debug, Args)]
+struct Remove {
+    /// Whose rules; may be given several times
+    #[arg(long, value_name = "NAME")]
+    user: Vec<String>,
+    /// Only rules for exactly this IP address or network; '*' are those for everywhere
+    #[arg(long, value_name = "IP", value_parser = host)]
+    host: Option<String>,
+    /// Only rules that forbid
+    #[arg(long)]
+    deny: bool,
+    #[command(flatten)]
+    things: Things,
+    #[command(flatten)]
+    actions: Actions,
+    #[command(flatten)]
+    sets: Sets,
+}
+
+#[derive(Debug, Args)]
+struct Test {
+    /// Who
+    #[arg(long, value_name = "NAME")]
+    user: String,
+    /// From which IP address; without it rules for some addresses do not count
+    #[arg(long, value_name = "IP")]
+    host: Option<IpAddr>,
+    #[command(flatten)]
+    things: Things,
+    #[command(flatten)]
+    actions: Actions,
+    #[command(flatten)]
+    sets: Sets,
+}
+
+impl Acl {
+    /// # Errors
+    /// When the cluster refuses, or what is tested is not allowed.
+    pub fn run(self) -> Result<()> {
+        self.target
+            .administer(async |admin, json| match self.command {
+                Command::List(list) => list.run(admin, json).await,
+                Command::Add(add) => add.run(admin, json).await,
+                Command::Remove(remove) => remove.run(admin, json).await,
+                Command::Test(test) => test.run(admin, json).await,
+            })
+    }
+}
+
+/// As Kafka has it; `User:` may be typed, too.
+fn principal(name: &str) -> String {
+    format!("User:{}", user(name))
+}
+
+/// A rule for scripts.
+fn object(rule: &Rule) -> Value {
+    json!({
+        "user": user(&rule.principal), "host": rule.host, "allows": !rule.denies,
+        "operation": option(rule.operation), "kind": words::option_of(rule.kind),
+        "name": rule.names.name(), "prefix": matches!(rule.names, NamePattern::Prefixed(_)),
+    })
+}
+
+/// Prints rules with what was done to them: a sentence each, or an object.
+fn done(rules: &[Rule], action: &str, json: bool) -> Result<()> {
+    let mut out = std::io::stdout().lock();
+    for rule in rules {
+        if json {
+            let mut line = object(rule);
+            line["done"] = json!(action);
+            writeln!(out, "{line}")?;
+        } else {
+            writeln!(out, "{action}: {}", plain(&sentence(rule)))?;
+        }
+    }
+    Ok(())
+}
+
+impl List {
+    async fn run(self, admin: &Admin, json: bool) -> Result<()> {
+        let mut filter = RuleFilter::default();
+        filter.principal = self.user.as_deref().map(principal);
+        let mut rules = Vec::new();
+        let things = self.things.all()?;
+        for (kind, pattern) in &things {
+            filter.kind = Some(*kind);
+            filter.names = match pattern {
+                NamePattern::Literal(name) if name != "*" => NameFilter::Covers(name.clone()),
+                pattern => NameFilter::Is(pattern.clone()),
+            };
+            rules.extend(admin.describe_rules(&filter).await?);
+        }
+        if things.is_empty() {
+            rules = admin.describe_rules(&filter).await?;
+        }
+        rules.sort();
+        rules.dedup();
+        print(&rules, json)?;
+        for rule in rules.iter().filter(|rule| warnings::is_for_nothing(rule)) {
+            let star = "is for names that begin with a star; '*' without --prefix is for all";
+            eprintln!("tidelog: {:?} {star}", sentence(rule));
+        }
+        Ok(())
+    }
+}
+
+/// What one user may do to one thing is one row.
+fn print(rules: &[Rule], json: bool) -> Result<()> {
+    let mut out = std::io::stdout().lock();
+    if json {
+        for rule in rules {
+            writeln!(out, "{}", object(rule))?;
+        }
+        return Ok(());
+    }
+    let mut rows: BTreeMap<_, Vec<&str>> = BTreeMap::new();
+    for rule in rules {
+        let whose = (&rule.principal, rule.kind, &rule.names, &rule.host);
+        let row = rows.entry((whose, rule.denies)).or_default();
+        row.push(option(rule.operation));
+    }
+    let mut table = Table::new(["USER", "RULE", "MAY", "KIND", "NAME", "HOST"]);
+    for (((principal, kind, pattern, host), denies), operations) in rows {
+        table.row([
+            plain(user(principal)),
+            if denies { "deny" } else { "allow" }.to_owned(),
+            operations.join(","),
+            word(kind).trim_start_matches("the ").to_owned(),
+            plain(&names(pattern)),
+            plain(host),
+        ]);
+    }
+    Ok(table.print(&mut out)?)
+}
+
+impl Add {
+    async fn run(self, admin: &Admin, json: bool) -> Result<()> {
+        let rights = rights(&self.things.all()?, &self.actions, &self.sets)?;
+        let mut rules = Vec::new();
+        for name in &self.user {
+            for ((kind, pattern), operation) in &rights {
+                let mut rule = Rule::allow(user(name), *operation, *kind, pattern.clone());
+                if self.deny {
+                    rule = rule.denied();
+                }
+                if self.host.is_empty() {
+                    rules.push(rule.clone());
+                }
+                let hosts = self.host.iter();
+                rules.extend(hosts.map(|host| rule.clone().from_host(host)));
+            }
+        }
+        let warnings = warnings::of(admin, &rules).await;
+        admin.create_rules(&rules).await?;
+        done(&rules, "added", json)?;
+        for warning in warnings {
+            eprintln!("tidelog: {}", plain(&warning));
+        }
+        Ok(())
+    }
+}
+
+impl Remove {
+    /// One for each user and right.
+    fn filters(&self) -> Result<Vec<RuleFilter>> {
+        let things = self.things.all()?;
+        let sets = &self.sets;
+        let some_right = !self.actions.given().is_empty() || sets.any();
+        let mut about = Vec::new();
+        if some_right {
+            let rights = rights(&things, &self.actions, sets)?.into_iter();
+            about.extend(rights.map(|(thing, operation)| (Some(thing), Some(operation))));
+        } else {
+            about.extend(things.into_iter().map(|thing| (Some(thing), None)));
+        }
+        if about.is_empty() {
+            if self.user.is_empty() {
+                bail!("which rules? Give --user NAME, or a thing such as --topic NAME");
+            }
+            about.push((None, None));
+        }
+        let users: Vec<_> = self.user.iter().map(|name| Some(principal(name))).collect();
+        let users = if users.is_empty() { vec![None] } else { users };
+        let mut filters = Vec::new();
+        for user in users {
+            for (thing, operation) in &about {
+                let mut filter = RuleFilter::default();
+                filter.principal = user.clone();
+                filter.host = self.host.clone();
+                filter.operation = *operation;
+                // Whoever takes a right away does not mean to take back that it is forbidden.
+                filter.denies = (self.deny || some_right).then_some(self.deny);
+                if let Some((kind, pattern)) = thing {
+                    filter.kind = Some(*kind);
+                    filter.names = NameFilter::Is(pattern.clone());
+                }
+                filters.push(filter);
+            }
+        }
+        Ok(filters)
+    }
+
+    async fn run(self, admin: &Admin, json: bool) -> Result<()> {
+        let removed = admin.delete_rules(&self.filters()?).await?;
+        if removed.is_empty() {
+            bail!("there is no such rule; `tidelog acl list` shows those there are");
+        }
+        done(&removed, "removed", json)
+    }
+}
+
+impl Test {
+    async fn run(self, admin: &Admin, json: bool) -> Result<()> {
+        let things = self.things.all()?;
+        if let Some((kind, pattern)) = things.iter().find(|(_, p)| names(p).ends_with('*')) {
+            bail!(
+                "{} is more than one name; give the one that it is to be tested for",
+                words::thing(*kind, pattern)
+            );
+        }
+        let known = verdict::Known::ask(admin).await?;
+        let mut refused = Vec::new();
+        for ((kind, pattern), operation) in rights(&things, &self.actions, &self.sets)? {
+            let name = pattern.name();
+            let asked = verdict::Asked {
+                principal: &principal(&self.user),
+                host: self.host,
+                operation,
+                kind,
+                name,
+            };
+            let verdict = known.decide(&asked);
+            let because = known.because(&verdict, &asked);
+            let mut rule = Rule::allow(user(&self.user), operation, kind, pattern.clone());
+            if let Some(host) = self.host {
+                rule = rule.from_host(host.to_string());
+            }
+            let is_allowed = known.allows(&verdict);
+            if !is_allowed {
+                rule = rule.denied();
+                let remedy = match verdict.rule() {
+                    Some(rule) => words::removal(rule),
+                    None => words::command(user(&self.user), operation, kind, name),
+                };
+                refused.push(format!("`{remedy}`"));
+            }
+            let mut out = std::io::stdout().lock();
+            if json {
+                let mut line = object(&rule);
+                line["because"] = json!(because);
+                line["rule"] = json!(verdict.rule().map(object));
+                writeln!(out, "{line}")?;
+            } else {
+                let answer = if is_allowed { "yes" } else { "no" };
+                let told = format!("{answer}: {}, as {because}", sentence(&rule));
+                writeln!(out, "{}", plain(&told))?;
+            }
+        }
+        if let Some(unknown) = known.unknown() {
+            eprintln!("tidelog: {unknown}");
+        }
+        if !refused.is_empty() {
+            bail!("not allowed; what changes that: {}", refused.join(", "));
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::{Command, FromArgMatches};
+
+    fn filters(typed: &str) -> Result<Vec<RuleFilter>> {
+        let command = Remove::augment_args(Command::new("t").no_binary_name(true));
+        let matches = command.try_get_matches_from(typed.split_whitespace())?;
+        Remove::from_arg_matches(&matches)?.filters()
+    }
+
+    #[test]
+    fn what_is_removed_has_to_be_said() {
+        filters("").unwrap_err();
+        filters("--write").unwrap_err();
+        let all = filters("--user ann --user User:bob").unwrap();
+        let whose: Vec<_> = all.iter().map(|f| f.principal.as_deref()).collect();
+        assert_eq!(whose, [Some("User:ann"), Some("User:bob")]);
+        assert!(
+            all.iter()
+                .all(|f| f.kind.is_none() && f.names == NameFilter::All)
+        );
+        let one = filters("--topic orders").unwrap();
+        let orders = NamePattern::Literal("orders".to_owned());
+        assert_eq!((one.len(), &one[0].names), (1, &NameFilter::Is(orders)));
+        assert_eq!((&one[0].principal, one[0].operation), (&None, None));
+        let given = filters("--user a --topic t --read --write").unwrap();
+        let denies: Vec<_> = given.iter().map(|f| f.denies).collect();
+        assert_eq!(denies, [Some(false); 2], "what is forbidden stays so");
+        let denied = filters("--user a --topic t --read --deny --host 10.0.0.0/8").unwrap();
+        assert_eq!(denied[0].denies, Some(true));
+        assert_eq!(denied[0].host.as_deref(), Some("10.0.0.0/8"));
+    }
+}

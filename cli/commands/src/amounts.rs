@@ -1,0 +1,70 @@
+//! Times and sizes as options take them: a plain number counts what the option says, and any unit
+//! may stand behind it.
+
+use tidelog_values::units::plain_number;
+
+/// Seconds.
+///
+/// # Errors
+/// When the text is no whole number of them.
+pub fn seconds(text: &str) -> Result<u64, String> {
+    number(".seconds", text).map_err(|error| format!("{error}, such as 90 or 5m"))
+}
+
+/// Seconds, of which there is to be one at least.
+///
+/// # Errors
+/// When the text is no whole number of them, or none.
+pub fn some_seconds(text: &str) -> Result<u64, String> {
+    match seconds(text)? {
+        0 => Err("must be 1 at least".to_owned()),
+        seconds => Ok(seconds),
+    }
+}
+
+/// Milliseconds.
+///
+/// # Errors
+/// When the text is no whole number of them.
+pub fn milliseconds(text: &str) -> Result<u64, String> {
+    number(".ms", text).map_err(|error| format!("{error}, such as 500 or 5s"))
+}
+
+/// How long a record's value may be made.
+///
+/// # Errors
+/// When the text is no such size.
+pub fn record_bytes(text: &str) -> Result<u32, String> {
+    let bytes = number(".bytes", text).map_err(|error| format!("{error}, such as 1024 or 1KiB"))?;
+    let bytes = u32::try_from(bytes)
+        .ok()
+        .filter(|bytes| (1..1_000_000).contains(bytes));
+    bytes.ok_or_else(|| "must be from 1 to 999999 bytes".to_owned())
+}
+
+/// `unit` is what the names of settings end in that count the same.
+fn number(unit: &str, text: &str) -> Result<u64, String> {
+    let with_unit = plain_number(unit, text).ok().flatten();
+    let number = with_unit.or_else(|| text.parse().ok());
+    let number = number.and_then(|number| u64::try_from(number).ok());
+    number.ok_or_else(|| "must be a whole number, or one with a unit".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_number_may_have_a_unit() {
+        assert_eq!(seconds("90"), Ok(90));
+        assert_eq!(seconds("1h30m"), Ok(5_400));
+        assert_eq!(milliseconds("60000"), Ok(60_000));
+        assert_eq!(milliseconds("1.5s"), Ok(1_500));
+        assert_eq!(record_bytes("10kB"), Ok(10_000));
+        for wrong in ["", "soon", "-1", "1.5", "500ms"] {
+            assert!(seconds(wrong).unwrap_err().contains("5m"), "{wrong}");
+        }
+        record_bytes("1MB").unwrap_err();
+        some_seconds("0s").unwrap_err();
+    }
+}

@@ -1,0 +1,247 @@
+//! `tidelog group`: consumer groups, how far they have come ([`lag`], [`describe`]), and setting them
+//! back or forth ([`reset`]).
+
+mod describe;
+mod lag;
+mod offsets_file;
+mod reset;
+
+use crate::output::{Table, Target};
+use crate::places::{Places, places};
+use crate::settings::{self, Changes};
+use anyhow::{Result, bail};
+use clap::{Args, Subcommand};
+use reset::ResetOffsets;
+use serde_json::json;
+use std::collections::BTreeSet;
+use std::io::Write;
+use tidelog_client::{Admin, ConfigResource, Error, ErrorCode, GroupListing, TopicPartition};
+use tidelog_ops::{SHARE, listing};
+
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Examples:\n  tidelog group lag\n  tidelog group describe billing\n  \
+                  tidelog group reset-offsets billing --topic orders --to 2h --execute"
+)]
+pub struct Group {
+    #[command(flatten)]
+    target: Target,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Show all groups
+    #[command(after_help = "Example:\n  tidelog group list --output json")]
+    List,
+    /// Show how many records wait for each group, the worst first
+    ///
+    /// Where a group has committed nothing yet, all that the partition keeps counts. Share groups are
+    /// in `tidelog queue list`.
+    #[command(after_help = "Example:\n  tidelog group lag")]
+    Lag,
+    /// Show a group's members, its offsets and how far it lags behind
+    #[command(after_help = "Example:\n  tidelog group describe billing")]
+    Describe { group: String },
+    /// Set the offsets of a group that has no members; shows what would change unless --execute
+    #[command(
+        after_help = "Examples:\n  tidelog group reset-offsets billing --topic orders --to earliest\n  \
+                      tidelog group reset-offsets billing --topic orders:0,2 --to -100 --execute\n  \
+                      tidelog group reset-offsets billing --all-topics --to 2h --execute\n  \
+                      tidelog group reset-offsets billing --all-topics --to 2026-11-25T13:30:00Z\n  \
+                      tidelog group reset-offsets billing-new --to-group billing --execute"
+    )]
+    ResetOffsets(ResetOffsets),
+    /// Forget what a group has committed for topics or partitions that its members do not read
+    #[command(
+        name = "delete-offsets",
+        after_help = "Example:\n  tidelog group delete-offsets billing --topic orders:0,1"
+    )]
+    DeleteOffsets {
+        group: String,
+        /// TOPIC or TOPIC:PARTITION,...; may be given several times
+        #[arg(long, required = true, value_parser = places)]
+        topic: Vec<Places>,
+    },
+    /// Show what a group is set to
+    #[command(after_help = "Example:\n  tidelog group settings billing --all")]
+    Settings {
+        group: String,
+        /// Also what is left at its default
+        #[arg(long)]
+        all: bool,
+    },
+    /// Change settings of a group
+    #[command(
+        after_help = "Example:\n  tidelog group alter billing --set consumer.session.timeout.ms=30000"
+    )]
+    Alter {
+        group: String,
+        #[command(flatten)]
+        changes: Changes,
+    },
+    /// Delete groups that have no members, with their offsets
+    #[command(after_help = "Example:\n  tidelog group delete billing")]
+    Delete {
+        #[arg(required = true)]
+        groups: Vec<String>,
+    },
+}
+
+impl Group {
+    pub fn run(self) -> Result<()> {
+        self.target
+            .administer(async |admin, json| match self.command {
+                Command::List => list(admin, json).await,
+                Command::Lag => lag::lag(admin, json).await,
+                Command::Describe { group } => describe::describe(admin, &group, json).await,
+                Command::ResetOffsets(reset) => reset.run(admin, json).await,
+                Command::DeleteOffsets { group, topic } => {
+                    delete_offsets(admin, &group, &topic, json).await
+                }
+                Command::Settings { group, all } => {
+                    settings::show(admin, &ConfigResource::Group(group), all, json).await
+                }
+                Command::Alter { group, changes } => {
+                    let of = ConfigResource::Group(group.clone());
+                    let action = changes.make(admin, &of).await?;
+                    settings::done(json, "group", group, action)
+                }
+                Command::Delete { groups } => delete(admin, &groups, json).await,
+            })
+    }
+}
+
+async fn list(admin: &Admin, json: bool) -> Result<()> {
+    let (groups, gap) = listing::groups(admin).await?;
+    print_list(groups, json)?;
+    fail_if_incomplete(gap.iter().map(ToString::to_string))
+}
+
+/// Ends a command whose output lacks something with an error, so that scripts notice.
+pub(crate) fn fail_if_incomplete(reasons: impl IntoIterator<Item = String>) -> Result<()> {
+    let reasons: Vec<String> = reasons.into_iter().collect();
+    if !reasons.is_empty() {
+        let reasons = reasons.join("; ");
+        bail!("the output is incomplete: {reasons}; see `tidelog cluster status`");
+    }
+    Ok(())
+}
+
+fn print_list(groups: Vec<GroupListing>, json: bool) -> Result<()> {
+    let mut out = std::io::stdout().lock();
+    if json {
+        for group in groups {
+            let line = json!({
+                "group": group.group_id, "state": group.state, "type": group.kind,
+                "protocol_type": group.protocol_type,
+            });
+            writeln!(out, "{line}")?;
+        }
+        return Ok(());
+    }
+    let mut table = Table::new(["GROUP", "STATE", "TYPE"]);
+    for group in groups {
+        table.row([group.group_id, dash(group.state), dash(group.kind)]);
+    }
+    Ok(table.print(&mut out)?)
+}
+
+fn dash(text: String) -> String {
+    if text.is_empty() {
+        "-".to_owned()
+    } else {
+        text
+    }
+}
+
+async fn delete(admin: &Admin, groups: &[String], json: bool) -> Result<()> {
+    let mut out = std::io::stdout().lock();
+    for group in groups {
+        admin
+            .delete_group(group)
+            .await
+            .map_err(|e| explain(e, group))?;
+        if json {
+            writeln!(out, "{}", json!({ "deleted": group }))?;
+        } else {
+            writeln!(out, "deleted group {group}")?;
+        }
+    }
+    Ok(())
+}
+
+async fn delete_offsets(admin: &Admin, group: &str, of: &[Places], json: bool) -> Result<()> {
+    if admin.describe_group(group).await?.kind == SHARE {
+        return delete_queue_offsets(admin, group, of, json).await;
+    }
+    let committed = admin.group_offsets(group).await?;
+    let wanted = |place: &&TopicPartition| of.iter().any(|named| named.contains(place));
+    let places: Vec<TopicPartition> = committed.keys().filter(wanted).cloned().collect();
+    if places.is_empty() {
+        bail!(
+            "group {group:?} has committed nothing there; `tidelog group describe {group}` shows \
+             what it has"
+        );
+    }
+    let deleted = admin.delete_group_offsets(group, &places).await;
+    deleted.map_err(|error| explain(error, group))?;
+    let mut out = std::io::stdout().lock();
+    for place in places {
+        if json {
+            let line = json!({
+                "group": group, "topic": &*place.topic, "partition": place.partition,
+                "deleted": true,
+            });
+            writeln!(out, "{line}")?;
+        } else {
+            writeln!(out, "deleted the offset of {place}")?;
+        }
+    }
+    Ok(())
+}
+
+/// Share groups forget whole topics.
+async fn delete_queue_offsets(admin: &Admin, group: &str, of: &[Places], json: bool) -> Result<()> {
+    if let Some(places) = of.iter().find(|places| places.partitions.is_some()) {
+        let topic = &places.topic;
+        bail!("{group:?} is a queue, which forgets whole topics only: give --topic {topic}");
+    }
+    let progress = admin.share_group_progress(group).await?;
+    let begun = progress
+        .keys()
+        .filter(|place| of.iter().any(|named| named.contains(place)));
+    let topics: BTreeSet<String> = begun.map(|place| place.topic.to_string()).collect();
+    if topics.is_empty() {
+        bail!(
+            "queue {group:?} has not begun with any of these; `tidelog queue describe {group}` \
+             shows what it reads"
+        );
+    }
+    let topics: Vec<String> = topics.into_iter().collect();
+    let deleted = admin.delete_share_group_offsets(group, &topics).await;
+    deleted.map_err(|error| explain(error, group))?;
+    let mut out = std::io::stdout().lock();
+    for topic in topics {
+        if json {
+            let line = json!({ "group": group, "topic": topic, "deleted": true });
+            writeln!(out, "{line}")?;
+        } else {
+            writeln!(out, "deleted the offsets of {topic}")?;
+        }
+    }
+    Ok(())
+}
+
+fn explain(error: Error, group: &str) -> anyhow::Error {
+    match error.code() {
+        Some(ErrorCode::NON_EMPTY_GROUP | ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC) => anyhow::anyhow!(
+            "group {group:?} has members; stop them first (`tidelog group describe {group}` shows them)"
+        ),
+        Some(ErrorCode::GROUP_ID_NOT_FOUND) => anyhow::anyhow!(
+            "group {group:?} does not exist; `tidelog group list` shows those that do"
+        ),
+        _ => error.into(),
+    }
+}

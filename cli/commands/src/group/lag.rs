@@ -1,0 +1,88 @@
+//! `tidelog group lag`: how far all groups lag behind, the worst first.
+
+use super::{dash, fail_if_incomplete};
+use crate::color::plain;
+use crate::output::Table;
+use anyhow::Result;
+use serde_json::json;
+use std::cmp::Reverse;
+use std::io::Write;
+use tidelog_client::Admin;
+use tidelog_ops::listing;
+use tidelog_ops::progress::{Bounds, Progress, known, reads_topics, total};
+
+/// A group with what waits for it.
+struct Row {
+    group: String,
+    state: String,
+    members: usize,
+    lag: Option<i64>,
+    /// The partition in which most waits.
+    worst: Option<Progress>,
+}
+
+/// # Errors
+/// When a group cannot be asked; the others are shown nevertheless.
+pub async fn lag(admin: &Admin, json: bool) -> Result<()> {
+    let (listed, gap) = listing::groups(admin).await?;
+    let reading = listed.iter().filter(|group| reads_topics(group));
+    let names: Vec<&str> = reading.map(|group| &*group.group_id).collect();
+    let (mut found, mut failed) = (Vec::new(), Vec::new());
+    for (name, answer) in names.iter().zip(known(admin, &names).await) {
+        match answer {
+            // It may have ended since it was listed.
+            Ok(group) if group.exists() => found.push(group),
+            Ok(_) => {}
+            Err(error) => failed.push(format!("group {name:?}: {error}")),
+        }
+    }
+    let bounds = Bounds::find(admin, &found).await?;
+    let rows = found.into_iter().map(|group| {
+        let progress = group.progress(&bounds);
+        Row {
+            lag: total(&progress),
+            worst: progress.into_iter().max_by_key(|one| one.lag),
+            members: group.description.members.len(),
+            group: group.description.group_id,
+            state: group.description.state,
+        }
+    });
+    let mut rows: Vec<Row> = rows.collect();
+    // Stable: groups that lag alike stay in the order of their names.
+    rows.sort_by_key(|row| Reverse(row.lag));
+    print(rows, json)?;
+    failed.extend(gap.iter().map(ToString::to_string));
+    fail_if_incomplete(failed.into_iter().chain(bounds.gap()))
+}
+
+fn print(rows: Vec<Row>, json: bool) -> Result<()> {
+    let mut out = std::io::stdout().lock();
+    let mut table = Table::new(["GROUP", "STATE", "MEMBERS", "LAG", "MOST IN"]);
+    for row in rows {
+        let worst = row.worst.filter(|one| one.lag > Some(0));
+        if json {
+            let worst = worst.map(|one| {
+                json!({
+                    "topic": &*one.place.topic, "partition": one.place.partition, "lag": one.lag,
+                })
+            });
+            let line = json!({
+                "group": row.group, "state": row.state, "members": row.members, "lag": row.lag,
+                "most_in": worst,
+            });
+            writeln!(out, "{line}")?;
+            continue;
+        }
+        table.row([
+            plain(&row.group),
+            dash(row.state),
+            row.members.to_string(),
+            row.lag.map_or("-".to_owned(), |lag| lag.to_string()),
+            worst.map_or("-".to_owned(), |one| one.place.to_string()),
+        ]);
+    }
+    if !json {
+        table.print(&mut out)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,81 @@
+//! The file of `group reset-offsets --to-file`: a topic, a partition and an offset in each line.
+
+use anyhow::{Context, Result};
+use std::collections::BTreeSet;
+use std::path::Path;
+use tidelog_client::{Admin, TopicPartition};
+use tidelog_ops::Offsets;
+
+const SEPARATORS: [char; 4] = [',', ';', ' ', '\t'];
+
+/// The offsets of partitions that exist. Each other line is reported on standard error.
+pub async fn read(path: &Path, admin: &Admin) -> Result<Offsets> {
+    let shown = path.display();
+    let text = tidelog_text::read(path).with_context(|| format!("read {shown}"))?;
+    let mut lines = Vec::new();
+    for (number, line) in (1..).zip(text.lines().map(str::trim)) {
+        if line.trim_matches(SEPARATORS).is_empty() {
+            continue;
+        }
+        let (place, offset) = place_and_offset(line).with_context(|| {
+            format!("line {number} of {shown}: give a topic, a partition and an offset")
+        })?;
+        lines.push((number, place, offset));
+    }
+    let names: BTreeSet<_> = lines.iter().map(|(_, p, _)| p.topic.to_string()).collect();
+    let topics = admin.existing_topics(&Vec::from_iter(names)).await?;
+    let mut offsets = Offsets::new();
+    for (number, place, offset) in lines {
+        let missing = match topics.iter().find(|topic| *topic.name == *place.topic) {
+            None => format!("topic {:?}", place.topic),
+            Some(topic) if topic.partition(place.partition).is_none() => {
+                format!("partition {place}")
+            }
+            Some(_) => {
+                offsets.insert(place, offset);
+                continue;
+            }
+        };
+        eprintln!("tidelog: line {number} of {shown} is skipped: there is no {missing}");
+    }
+    Ok(offsets)
+}
+
+fn place_and_offset(line: &str) -> Option<(TopicPartition, i64)> {
+    let words = line.split(SEPARATORS).filter(|word| !word.is_empty());
+    let words: Vec<&str> = words.map(|word| word.trim_matches('"')).collect();
+    let &[topic, partition, offset] = &words[..] else {
+        return None;
+    };
+    let partition: i32 = partition.parse().ok().filter(|&number| number >= 0)?;
+    let offset: i64 = offset.parse().ok().filter(|&number| number >= 0)?;
+    Some((TopicPartition::new(topic, partition), offset))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_of_a_file_names_a_place_and_its_offset() {
+        let expected = Some((TopicPartition::new("orders", 3), 17));
+        for line in [
+            "orders 3 17",
+            "orders\t3\t17",
+            "orders,3,17",
+            "orders;3;17",
+            "\"orders\", 3, 17",
+        ] {
+            assert_eq!(place_and_offset(line), expected, "{line}");
+        }
+        for wrong in [
+            "orders 3",
+            "orders 3 17 1",
+            "orders x 17",
+            "orders 3 -1",
+            "orders -3 1",
+        ] {
+            assert_eq!(place_and_offset(wrong), None, "{wrong}");
+        }
+    }
+}

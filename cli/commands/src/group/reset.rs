@@ -1,0 +1,175 @@
+//! `tidelog group reset-offsets`: sets a group back or forth.
+
+use super::explain;
+use super::offsets_file;
+use crate::output::Table;
+use crate::places::position::{Position, position, seconds_hint, time_hint};
+use crate::places::{self, Places, places};
+use anyhow::{Result, bail};
+use clap::Args;
+use serde_json::json;
+use std::collections::BTreeSet;
+use std::io::Write;
+use std::path::PathBuf;
+use tidelog_client::{Admin, StartPosition, TopicPartition};
+use tidelog_ops::reset::{Goal, Plan, execute, plan, progress};
+use tidelog_ops::{DEAD, Offsets};
+
+#[derive(Debug, Args)]
+pub struct ResetOffsets {
+    group: String,
+    /// TOPIC or TOPIC:PARTITION,...; may be given several times. Without it every partition that the
+    /// group has committed an offset for
+    #[arg(long, value_parser = places)]
+    topic: Vec<Places>,
+    /// Every partition that the group has committed an offset for, as without --topic
+    #[arg(long, conflicts_with = "topic")]
+    all_topics: bool,
+    /// earliest, latest, now, an offset, +N or -N from the current offset, @MILLISECONDS since
+    /// 1970, a date or time such as 2026-11-25 or 2026-11-25T13:30:00+01:00 (UTC unless it says
+    /// otherwise), or a time ago such as 90s, 15m, 1h30m or 7d
+    #[arg(
+        long,
+        value_name = "PLACE",
+        required_unless_present_any = ["to_group", "to_file"],
+        allow_hyphen_values = true,
+        value_parser = position
+    )]
+    to: Option<Position>,
+    /// To where another group is; without --topic in all partitions that it has offsets for
+    #[arg(long, value_name = "GROUP", conflicts_with = "to")]
+    to_group: Option<String>,
+    /// To the offsets of this file: lines of topic, partition and offset, with blanks or commas
+    /// between them, as `kafka-consumer-groups --export` writes them
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["to", "to_group"])]
+    to_file: Option<PathBuf>,
+    /// Change the offsets, not only show what would be changed
+    #[arg(long)]
+    execute: bool,
+}
+
+impl ResetOffsets {
+    pub async fn run(&self, admin: &Admin, json: bool) -> Result<()> {
+        if let Some(hint) = self.to.and_then(seconds_hint) {
+            eprintln!("tidelog: {hint}");
+        }
+        let of_file = match &self.to_file {
+            Some(file) => Some(offsets_file::read(file, admin).await?),
+            None => None,
+        };
+        let description = admin.describe_group(&self.group).await?;
+        let committed = progress(admin, &self.group, &description.kind).await?;
+        let model = match &self.to_group {
+            Some(group) => Some(model(admin, group).await?),
+            None => of_file,
+        };
+        let places = self.places(admin, &committed, model.as_ref()).await?;
+        let is_new = committed.is_empty() && description.state == DEAD;
+        if places.is_empty() && is_new {
+            bail!(
+                "group {:?} does not exist; `tidelog group list` shows those that do, and --topic \
+                 names topics for a new one",
+                self.group
+            );
+        }
+        if places.is_empty() && model.is_some() {
+            bail!("there are no offsets for these topics to set the group to");
+        }
+        if places.is_empty() {
+            bail!(
+                "group {:?} has committed nothing; name topics with --topic",
+                self.group
+            );
+        }
+        let goal = match (self.to, model) {
+            (Some(to), _) => Goal::At(to),
+            (None, model) => Goal::As(model.unwrap_or_default()),
+        };
+        if let Goal::At(Position::Forward(_) | Position::Back(_)) = goal
+            && let Some(place) = places.iter().find(|place| !committed.contains_key(place))
+        {
+            bail!("the group has committed no offset of {place} to go on from");
+        }
+        let plan = plan(admin, &places, &committed, &goal).await?;
+        if let Goal::At(Position::At(StartPosition::Offset(offset))) = goal
+            && plan.values().all(|step| step.end < offset)
+            && let Some(hint) = time_hint(offset)
+        {
+            eprintln!("tidelog: --to {offset} is an offset after every end; {hint}");
+        }
+        if self.execute {
+            let to = plan.iter().map(|(place, step)| (place.clone(), step.to));
+            let done = execute(admin, &self.group, &description.kind, &to.collect()).await;
+            done.map_err(|error| explain(error, &self.group))?;
+        }
+        self.print(&plan, is_new, json)
+    }
+
+    async fn places(
+        &self,
+        admin: &Admin,
+        committed: &Offsets,
+        model: Option<&Offsets>,
+    ) -> Result<BTreeSet<TopicPartition>> {
+        let mut places = match model {
+            Some(model) if self.topic.is_empty() && !self.all_topics => {
+                model.keys().cloned().collect()
+            }
+            _ if self.topic.is_empty() => committed.keys().cloned().collect(),
+            _ => places::find(admin, &self.topic).await?,
+        };
+        if let Some(model) = model {
+            places.retain(|place| model.contains_key(place));
+        }
+        Ok(places)
+    }
+
+    fn print(&self, plan: &Plan, is_new: bool, json: bool) -> Result<()> {
+        let mut out = std::io::stdout().lock();
+        let mut table = Table::new(["TOPIC", "PARTITION", "FROM", "TO"]);
+        for (place, step) in plan {
+            let (from, to) = (step.from, step.to);
+            if json {
+                let line = json!({
+                    "topic": &*place.topic, "partition": place.partition, "from": from, "to": to,
+                    "executed": self.execute, "new_group": is_new,
+                });
+                writeln!(out, "{line}")?;
+            }
+            table.row([
+                place.topic.to_string(),
+                place.partition.to_string(),
+                from.map_or("-".to_owned(), |from| from.to_string()),
+                to.to_string(),
+            ]);
+        }
+        if !json {
+            table.print(&mut out)?;
+            match (is_new, self.execute) {
+                (false, true) => {}
+                (false, false) => writeln!(
+                    out,
+                    "\nnothing is changed yet; add --execute to set these offsets"
+                )?,
+                (true, true) => writeln!(out, "\nmade group {:?}, which is new", self.group)?,
+                (true, false) => writeln!(
+                    out,
+                    "\ngroup {:?} does not exist; nothing is changed yet; add --execute to make it \
+                     with these offsets",
+                    self.group
+                )?,
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The offsets of a group that another one is to follow.
+async fn model(admin: &Admin, group: &str) -> Result<Offsets> {
+    let kind = admin.describe_group(group).await?.kind;
+    let progress = progress(admin, group, &kind).await?;
+    if progress.is_empty() {
+        bail!("group {group:?} has committed nothing; `tidelog group lag` shows those that have");
+    }
+    Ok(progress)
+}

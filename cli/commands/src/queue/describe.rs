@@ -1,0 +1,213 @@
+//! `tidelog queue describe`: one queue by partition, and which record holds each of them up.
+
+use super::status::{self, or_dash, span};
+use crate::color::plain;
+use crate::date_time::now_ms;
+use crate::output::Table;
+use anyhow::{Result, bail};
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::io::Write;
+use tidelog_client::{Admin, GroupDescription, QueueRecords, ShareGroupProgress, TopicPartition};
+use tidelog_ops::queue::Known;
+
+/// Shows the queue; `all` also each record that was handed out, as far as the brokers tell.
+///
+/// # Errors
+/// When there is no such queue. When only some partitions cannot be asked, the others are shown.
+pub async fn describe(admin: &Admin, group: &str, all: bool, json: bool) -> Result<()> {
+    let known = status::find(admin, group).await?;
+    let mut out = std::io::stdout().lock();
+    if json {
+        writeln!(out, "{}", as_json(&known))?;
+    } else {
+        print_summary(&known, &mut out)?;
+        print_partitions(&known, &mut out)?;
+        print_records(&known, all, now_ms(), &mut out)?;
+    }
+    if !known.silent.is_empty() {
+        let silent: Vec<String> = known.silent.iter().map(ToString::to_string).collect();
+        bail!("not all is shown: {}", silent.join("; "));
+    }
+    Ok(())
+}
+
+fn print_summary(known: &Known, out: &mut impl Write) -> Result<()> {
+    let description = &known.description;
+    writeln!(out, "queue         {}", plain(&description.group_id))?;
+    writeln!(out, "state         {}", description.state)?;
+    writeln!(out, "members       {}", description.members.len())?;
+    writeln!(out, "depth         {}", or_dash(known.depth()))?;
+    let Some(in_flight) = known.sum(|queue| queue.in_flight.into()) else {
+        return Ok(());
+    };
+    let sum = |of: fn(&tidelog_client::QueueStatus) -> u64| known.sum(of).unwrap_or(0);
+    writeln!(out, "in flight     {in_flight}")?;
+    writeln!(out, "given back    {}", sum(|queue| queue.tried.into()))?;
+    writeln!(out, "acknowledged  {}", sum(|queue| queue.acknowledged))?;
+    writeln!(out, "rejected      {}", sum(|queue| queue.rejected))?;
+    writeln!(out, "tried in vain {}", sum(|queue| queue.exhausted))?;
+    writeln!(out, "dead letters  {}", sum(|queue| queue.dead_letters))?;
+    let dead = sum(|queue| queue.dead.into());
+    if dead > 0 {
+        writeln!(out, "to be written {dead} dead letters")?;
+    }
+    let lost = sum(|queue| queue.lost);
+    if lost > 0 {
+        writeln!(out, "lost          {lost}, as the log did not keep them")?;
+    }
+    let troubles: BTreeSet<&str> = known
+        .queues()
+        .filter_map(|q| q.trouble.as_deref())
+        .collect();
+    for trouble in troubles {
+        writeln!(out, "trouble       {}", plain(trouble))?;
+    }
+    Ok(())
+}
+
+fn print_partitions(known: &Known, out: &mut impl Write) -> Result<()> {
+    let header = [
+        "TOPIC",
+        "PARTITION",
+        "START",
+        "DEPTH",
+        "IN FLIGHT",
+        "GIVEN BACK",
+        "OLDEST",
+    ];
+    let mut table = Table::new(header);
+    for (place, progress) in &known.partitions {
+        let queue = progress.queue.as_ref();
+        let oldest = queue.and_then(|queue| queue.oldest_ms);
+        table.row([
+            place.topic.to_string(),
+            place.partition.to_string(),
+            or_dash(progress.start),
+            or_dash(progress.lag),
+            or_dash(queue.map(|queue| queue.in_flight)),
+            or_dash(queue.map(|queue| queue.tried)),
+            or_dash(oldest.map(|at| span(now_ms() - at))),
+        ]);
+    }
+    writeln!(out)?;
+    Ok(table.print(out)?)
+}
+
+/// Nothing when nothing was handed out.
+fn print_records(known: &Known, all: bool, now_ms: i64, out: &mut impl Write) -> Result<()> {
+    let mut table = Table::new([
+        if all { "RECORDS" } else { "HELD UP BY" },
+        "OFFSET",
+        "TRIES",
+        "WITH",
+        "UNTIL",
+    ]);
+    let mut any = false;
+    for (place, progress) in &known.partitions {
+        for records in shown(progress, all) {
+            any = true;
+            table.row([
+                place.to_string(),
+                offsets(records, all),
+                records.deliveries.to_string(),
+                holder(records, &known.description),
+                or_dash(records.until_ms.map(|until| when(until, now_ms))),
+            ]);
+        }
+    }
+    if any {
+        writeln!(out)?;
+        table.print(out)?;
+    }
+    Ok(())
+}
+
+/// Those that were handed out: all that are known, or the ones at the start, which nothing behind
+/// them can move.
+fn shown(progress: &ShareGroupProgress, all: bool) -> impl Iterator<Item = &QueueRecords> {
+    let records = progress.queue.iter().flat_map(|queue| &queue.records);
+    let start = progress.start;
+    records.filter(move |records| all || Some(records.first_offset) == start)
+}
+
+fn offsets(records: &QueueRecords, all: bool) -> String {
+    let (first, last) = (records.first_offset, records.last_offset);
+    if all && first != last {
+        format!("{first}..{last}")
+    } else {
+        first.to_string()
+    }
+}
+
+/// Who has them, as a person knows it.
+fn holder(records: &QueueRecords, group: &GroupDescription) -> String {
+    let Some(id) = &records.member_id else {
+        return "nobody".to_owned();
+    };
+    let member = group.members.iter().find(|member| member.member_id == *id);
+    match member {
+        Some(member) => plain(&format!("{} at {} ({id})", member.client_id, member.host)),
+        None => plain(id),
+    }
+}
+
+fn when(until_ms: i64, now_ms: i64) -> String {
+    let left = until_ms - now_ms;
+    if left <= 0 {
+        "now".to_owned()
+    } else {
+        format!("in {}", span(left))
+    }
+}
+
+fn as_json(known: &Known) -> Value {
+    let description = &known.description;
+    let members = description.members.iter().map(|member| {
+        let partitions: Vec<_> = member.partitions.iter().map(ToString::to_string).collect();
+        json!({
+            "member": member.member_id, "client": member.client_id, "host": member.host,
+            "partitions": partitions,
+        })
+    });
+    let partitions = known.partitions.iter();
+    let partitions = partitions.map(|(place, progress)| partition_as_json(place, progress));
+    json!({
+        "queue": description.group_id, "state": description.state, "depth": known.depth(),
+        "in_flight": known.sum(|queue| queue.in_flight.into()),
+        "given_back": known.sum(|queue| queue.tried.into()),
+        "acknowledged": known.sum(|queue| queue.acknowledged),
+        "rejected": known.sum(|queue| queue.rejected),
+        "tried_in_vain": known.sum(|queue| queue.exhausted),
+        "dead_letters": known.sum(|queue| queue.dead_letters),
+        "lost": known.sum(|queue| queue.lost), "oldest_ms": known.oldest_ms(),
+        "members": members.collect::<Vec<_>>(), "partitions": partitions.collect::<Vec<_>>(),
+    })
+}
+
+fn partition_as_json(place: &TopicPartition, progress: &ShareGroupProgress) -> Value {
+    let queue = progress.queue.as_ref();
+    let records = queue
+        .iter()
+        .flat_map(|queue| &queue.records)
+        .map(|records| {
+            json!({
+                "first": records.first_offset, "last": records.last_offset,
+                "tries": records.deliveries, "member": records.member_id,
+                "until_ms": records.until_ms,
+            })
+        });
+    json!({
+        "topic": &*place.topic, "partition": place.partition, "start": progress.start,
+        "depth": progress.lag, "in_flight": queue.map(|queue| queue.in_flight),
+        "given_back": queue.map(|queue| queue.tried),
+        "acknowledged": queue.map(|queue| queue.acknowledged),
+        "rejected": queue.map(|queue| queue.rejected),
+        "tried_in_vain": queue.map(|queue| queue.exhausted),
+        "dead_letters": queue.map(|queue| queue.dead_letters),
+        "lost": queue.map(|queue| queue.lost), "dead_letters_due": queue.map(|queue| queue.dead),
+        "trouble": queue.and_then(|queue| queue.trouble.as_deref()),
+        "oldest_ms": queue.and_then(|queue| queue.oldest_ms),
+        "records": records.collect::<Vec<_>>(),
+    })
+}

@@ -1,0 +1,57 @@
+//! `tidelog queue list`.
+
+use super::status::{or_dash, span};
+use crate::color::plain;
+use crate::date_time::now_ms;
+use crate::group::fail_if_incomplete;
+use crate::output::Table;
+use anyhow::Result;
+use serde_json::json;
+use std::io::Write;
+use tidelog_client::Admin;
+use tidelog_ops::queue::known;
+use tidelog_ops::{SHARE, listing};
+
+/// # Errors
+/// When a queue cannot be asked; the others are shown nevertheless.
+pub async fn list(admin: &Admin, json: bool) -> Result<()> {
+    let (groups, gap) = listing::groups(admin).await?;
+    let queues = groups.into_iter().filter(|group| group.kind == SHARE);
+    let names: Vec<String> = queues.map(|group| group.group_id).collect();
+    let mut failed: Vec<String> = gap.iter().map(ToString::to_string).collect();
+    let mut table = Table::new(["QUEUE", "STATE", "MEMBERS", "DEPTH", "IN FLIGHT", "OLDEST"]);
+    let mut out = std::io::stdout().lock();
+    for (name, known) in known(admin, &names).await {
+        let known = match known {
+            Ok(known) => known,
+            Err(error) => {
+                failed.push(format!("queue {name:?}: {error}"));
+                continue;
+            }
+        };
+        failed.extend(known.silent.iter().map(ToString::to_string));
+        let in_flight = known.sum(|queue| queue.in_flight.into());
+        let members = known.description.members.len();
+        if json {
+            let line = json!({
+                "queue": name, "state": known.description.state, "members": members,
+                "depth": known.depth(), "in_flight": in_flight, "oldest_ms": known.oldest_ms(),
+            });
+            writeln!(out, "{line}")?;
+            continue;
+        }
+        let age = known.oldest_ms().map(|at| span(now_ms() - at));
+        table.row([
+            plain(&name),
+            known.description.state.clone(),
+            members.to_string(),
+            or_dash(known.depth()),
+            or_dash(in_flight),
+            or_dash(age),
+        ]);
+    }
+    if !json {
+        table.print(&mut out)?;
+    }
+    fail_if_incomplete(failed)
+}

@@ -1,0 +1,90 @@
+//! `tidelog queue redrive`: brings dead letters back. [`choice`] says which, [`report`] tells how many.
+
+mod choice;
+mod report;
+
+use super::status;
+use crate::progress::ProgressLine;
+use anyhow::{Result, anyhow, bail};
+use choice::Choice;
+use clap::Args;
+use report::print;
+use tidelog_client::{Admin, ClientConfig};
+use tidelog_ops::letters::{Error, Letters};
+use tidelog_ops::queue::{LETTERS, letters_topic};
+
+#[derive(Debug, Args)]
+pub struct Redrive {
+    /// The queue whose dead letters come back; without it those of --letters of all queues
+    #[arg(required_unless_present = "letters")]
+    group: Option<String>,
+    /// The topic that has the letters, if it is not the one that the queue is set to
+    #[arg(long, value_name = "TOPIC")]
+    letters: Option<String>,
+    #[command(flatten)]
+    choice: Choice,
+    /// Bring them back, not only show how many there are
+    #[arg(long)]
+    execute: bool,
+    /// Also redrive dead letters that could harm other records, such as copies into a compacted
+    /// topic, which replace newer records with the same key
+    #[arg(long)]
+    force: bool,
+}
+
+impl Redrive {
+    pub async fn run(self, admin: &Admin, client: ClientConfig, json: bool) -> Result<()> {
+        let topic = self.topic(admin).await?;
+        let choice = self.choice.of(self.group);
+        let found = Letters::find(admin, client.into(), &topic, choice).await;
+        let mut letters = found.map_err(explain)?;
+        letters.force(self.force);
+        let planned = {
+            let line = ProgressLine::new();
+            let mut tell = |count| line.show(&format!("{count} dead letters"));
+            letters.plan(&mut tell).await.map_err(explain)?
+        };
+        let total = planned.total();
+        if !self.execute {
+            return print(&planned, &topic, false, json);
+        }
+        let brought = if total == 0 {
+            planned
+        } else {
+            let line = ProgressLine::new();
+            let mut tell = |count| line.show(&format!("{count} of {total} dead letters"));
+            letters.bring(&mut tell).await.map_err(explain)?
+        };
+        print(&brought, &topic, true, json)?;
+        let skipped: u64 = brought.skipped.values().sum();
+        if skipped > 0 {
+            bail!("not all dead letters were redriven: {skipped} skipped");
+        }
+        Ok(())
+    }
+
+    async fn topic(&self, admin: &Admin) -> Result<String> {
+        let Some(group) = &self.group else {
+            return Ok(self.letters.clone().unwrap_or_default());
+        };
+        status::find(admin, group).await?;
+        if let Some(letters) = &self.letters {
+            return Ok(letters.clone());
+        }
+        match letters_topic(admin, group).await? {
+            Some(topic) => Ok(topic),
+            None => bail!(
+                "queue {group:?} keeps no dead letters; `tidelog group alter {group} --set \
+                 {LETTERS}=TOPIC` has it keep them, and --letters names a topic that has some"
+            ),
+        }
+    }
+}
+
+fn explain(error: Error) -> anyhow::Error {
+    match error {
+        Error::Cluster(error) => error.into(),
+        Error::Scattered => anyhow!("{error}; choose all of a stretch with --since and --until"),
+        Error::NoRoom(_) => error.into(),
+    }
+}

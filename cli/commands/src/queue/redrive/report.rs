@@ -1,0 +1,104 @@
+//! Tells how many dead letters come back, and in which way.
+
+use crate::color::plain;
+use crate::output::Table;
+use crate::queue::status::or_dash;
+use anyhow::Result;
+use serde_json::json;
+use std::collections::BTreeSet;
+use std::io::Write;
+use tidelog_ops::letters::{BOOK, Counts, Report};
+
+/// Prints what was brought back, or would be.
+///
+/// # Errors
+/// When nobody reads it.
+pub fn print(report: &Report, letters: &str, executed: bool, json: bool) -> Result<()> {
+    let mut out = std::io::stdout().lock();
+    let header = [
+        "QUEUE", "TOPIC", "REASON", "LETTERS", "AGAIN", "COPIED", "GONE",
+    ];
+    let mut table = Table::new(header);
+    for (row, counts) in &report.rows {
+        let Counts {
+            again,
+            copied,
+            gone,
+        } = counts;
+        let all = counts.total();
+        if json {
+            let line = json!({
+                "queue": row.queue, "topic": row.topic, "reason": row.reason, "letters": all,
+                "again": again, "copied": copied, "gone": gone, "executed": executed,
+            });
+            writeln!(out, "{line}")?;
+        }
+        table.row([
+            or_dash(row.queue.as_deref().map(plain)),
+            row.topic.clone(),
+            one_line(&row.reason),
+            all.to_string(),
+            again.to_string(),
+            copied.to_string(),
+            gone.to_string(),
+        ]);
+    }
+    for (group, count) in &report.stay {
+        eprintln!(
+            "tidelog: {count} dead letters stay, because queue {group:?} is gone or has not \
+             started in their partitions; start a worker, then redrive again"
+        );
+    }
+    for ((topic, risk), count) in &report.skipped {
+        let why = plain(&risk.explain(topic));
+        eprintln!("tidelog: skipping {count} dead letters: {why}; --force redrives them anyway");
+    }
+    let is_any_left = !report.stay.is_empty() || !report.skipped.is_empty();
+    if json || (report.rows.is_empty() && is_any_left) {
+        return Ok(());
+    }
+    if report.rows.is_empty() {
+        writeln!(
+            out,
+            "no dead letter in topic {letters} is left to be brought back"
+        )?;
+        return Ok(());
+    }
+    table.print(&mut out)?;
+    writeln!(out, "\n{}", summary(report, letters, executed))?;
+    Ok(())
+}
+
+fn summary(report: &Report, letters: &str, executed: bool) -> String {
+    let back = report.back();
+    if executed {
+        return format!(
+            "{back} brought back; the letters stay in {letters}, and the offsets of group {BOOK} \
+             there say that they are done with"
+        );
+    }
+    let mut text = String::new();
+    let named = |topics: &BTreeSet<String>| {
+        let topics: Vec<&str> = topics.iter().map(String::as_str).collect();
+        topics.join(", ")
+    };
+    if !report.copied_for_queues.is_empty() {
+        let topics = named(&report.copied_for_queues);
+        text += &format!("consumer groups that read {topics} get the copies, too\n");
+    }
+    if !report.copied_for_all.is_empty() {
+        let topics = named(&report.copied_for_all);
+        text += &format!("everybody who reads {topics} gets the copies\n");
+    }
+    text + &format!("nothing is changed yet; add --execute to bring {back} back")
+}
+
+fn one_line(text: &str) -> String {
+    let line = text.lines().next().unwrap_or_default();
+    let line = plain(line).replace('\t', " ");
+    if line.is_empty() {
+        "-".to_owned()
+    } else {
+        line
+    }
+}

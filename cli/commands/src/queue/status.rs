@@ -1,0 +1,64 @@
+//! Finding queues, and how what is known of them is told.
+
+use anyhow::{Result, bail};
+use tidelog_client::Admin;
+use tidelog_ops::queue::Known;
+use tidelog_ops::{DEAD, SHARE};
+
+/// # Errors
+/// When there is no such queue, or nobody can be asked.
+pub async fn find(admin: &Admin, group: &str) -> Result<Known> {
+    let description = admin.describe_group(group).await?;
+    if description.state == DEAD {
+        bail!("queue {group:?} does not exist; `tidelog queue list` shows those that do");
+    }
+    if description.kind != SHARE {
+        let kind = description.kind;
+        bail!(
+            "{group:?} is a group of type {kind} and no queue; `tidelog group describe {group}` \
+             shows it"
+        );
+    }
+    Ok(Known::of(admin, description).await?)
+}
+
+/// A span of time in its two largest units: `3d4h`, `2m5s`, `0s`.
+pub fn span(ms: i64) -> String {
+    let seconds = ms.max(0) / 1_000;
+    let units = [(86_400, "d"), (3_600, "h"), (60, "m"), (1, "s")];
+    let first = units.iter().position(|&(unit, _)| seconds >= unit);
+    let first = first.unwrap_or(units.len() - 1);
+    let mut left = seconds;
+    let mut text = String::new();
+    for &(unit, name) in units.iter().skip(first).take(2) {
+        if left >= unit || text.is_empty() {
+            text += &format!("{}{name}", left / unit);
+        }
+        left %= unit;
+    }
+    text
+}
+
+/// For a cell of a table.
+pub fn or_dash<T: ToString>(value: Option<T>) -> String {
+    value.map_or("-".to_owned(), |value| value.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn spans_are_told_in_two_units() {
+        for (ms, told) in [
+            (-5, "0s"),
+            (999, "0s"),
+            (59_000, "59s"),
+            (125_000, "2m5s"),
+            (3_605_000, "1h"),
+            (273_600_000, "3d4h"),
+        ] {
+            assert_eq!(span(ms), told);
+        }
+    }
+}

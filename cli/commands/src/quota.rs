@@ -1,0 +1,298 @@
+//! `tidelog quota`: how much users, clients and addresses may ask of a broker.
+
+use crate::color::plain;
+use crate::output::{Table, Target};
+use anyhow::{Result, bail};
+use clap::{Args, Subcommand};
+use serde_json::json;
+use std::io::Write;
+use std::net::IpAddr;
+use tidelog_values::quota::{percentage, positive, rate, size, whole};
+use tidelog_client::{Admin, QuotaEntity, QuotaName};
+
+/// Kafka's names of the limits, in the order of the columns.
+const LIMITS: [&str; 5] = [
+    "producer_byte_rate",
+    "consumer_byte_rate",
+    "request_percentage",
+    "controller_mutation_rate",
+    "connection_creation_rate",
+];
+
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Examples:\n  tidelog quota set --user ann --produce 10MB\n  \
+                        tidelog quota list"
+)]
+pub struct Quota {
+    #[command(flatten)]
+    target: Target,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// List quotas: all, or those for a user, a client or an address
+    #[command(after_help = "Example:\n  tidelog quota list --user ann")]
+    List(Whom),
+    /// Set limits; others that are set stay
+    ///
+    /// Of several quotas for a client one counts: that for its user and client id, else for its
+    /// user, else for each user, else for its client id, else for each client.
+    #[command(
+        after_help = "Examples:\n  tidelog quota set --user ann --produce 10MB --consume 20MB\n  \
+                      tidelog quota set --user ann --client import --produce 1MB\n  \
+                      tidelog quota set --user-defaults --requests 50%\n  \
+                      tidelog quota set --ip 10.0.0.7 --connections 5"
+    )]
+    Set(Set),
+    /// Take limits back: those named, or all of the user, client or address
+    #[command(
+        after_help = "Examples:\n  tidelog quota remove --user ann --produce\n  \
+                            tidelog quota remove --user ann"
+    )]
+    Remove(Remove),
+}
+
+/// Whom a quota is for.
+#[derive(Debug, Args)]
+struct Whom {
+    /// A user; all its connections to a broker share the limits
+    #[arg(long, value_name = "NAME", conflicts_with = "user_defaults")]
+    user: Option<String>,
+    /// Each user that has no quota of its own
+    #[arg(long)]
+    user_defaults: bool,
+    /// A client id; with a user, only that user's clients of this id
+    #[arg(long, value_name = "ID", conflicts_with = "client_defaults")]
+    client: Option<String>,
+    /// Each client id that has no quota of its own
+    #[arg(long)]
+    client_defaults: bool,
+    /// An address
+    #[arg(long, value_name = "IP", conflicts_with = "ip_defaults")]
+    ip: Option<IpAddr>,
+    /// Each address that has no quota of its own
+    #[arg(long)]
+    ip_defaults: bool,
+}
+
+#[derive(Debug, Args)]
+struct Set {
+    #[command(flatten)]
+    whom: Whom,
+    /// Bytes written a second to each broker, such as 10MB
+    #[arg(long, value_name = "SIZE", value_parser = rate)]
+    produce: Option<f64>,
+    /// Bytes read a second from each broker, such as 10MB
+    #[arg(long, value_name = "SIZE", value_parser = rate)]
+    consume: Option<f64>,
+    /// Time of each broker's threads, in percent of one: 200% are two threads
+    #[arg(long, value_name = "PERCENT", value_parser = percentage)]
+    requests: Option<f64>,
+    /// Partitions made and deleted a second, in the whole cluster
+    #[arg(long, value_name = "N", value_parser = positive)]
+    changes: Option<f64>,
+    /// New connections a second to each broker; of addresses only
+    #[arg(long, value_name = "N", value_parser = whole)]
+    connections: Option<f64>,
+}
+
+#[derive(Debug, Args)]
+struct Remove {
+    #[command(flatten)]
+    whom: Whom,
+    /// The limit on bytes written
+    #[arg(long)]
+    produce: bool,
+    /// The limit on bytes read
+    #[arg(long)]
+    consume: bool,
+    /// The limit on time
+    #[arg(long)]
+    requests: bool,
+    /// The limit on partitions made and deleted
+    #[arg(long)]
+    changes: bool,
+    /// The limit on new connections
+    #[arg(long)]
+    connections: bool,
+}
+
+impl Whom {
+    fn entity(&self) -> QuotaEntity {
+        let name = |named: Option<String>, each: bool| match named {
+            Some(name) => Some(QuotaName::Of(name)),
+            None => each.then_some(QuotaName::Default),
+        };
+        let mut entity = QuotaEntity::default();
+        entity.user = name(self.user.clone(), self.user_defaults);
+        entity.client_id = name(self.client.clone(), self.client_defaults);
+        entity.ip = name(self.ip.map(|ip| ip.to_string()), self.ip_defaults);
+        entity
+    }
+
+    /// # Errors
+    /// When nobody is named.
+    fn some_entity(&self) -> Result<QuotaEntity> {
+        let entity = self.entity();
+        if entity == QuotaEntity::default() {
+            bail!("for whom? Give --user NAME, --client ID, --ip IP, or one of --…-defaults");
+        }
+        if entity.ip.is_some() && (entity.user.is_some() || entity.client_id.is_some()) {
+            bail!("a quota for an address goes with no user or client; set two");
+        }
+        Ok(entity)
+    }
+}
+
+impl Quota {
+    /// # Errors
+    /// When the cluster refuses.
+    pub fn run(self) -> Result<()> {
+        self.target
+            .administer(async |admin, json| match self.command {
+                Command::List(whom) => list(admin, &whom.entity(), json).await,
+                Command::Set(set) => set.run(admin, json).await,
+                Command::Remove(remove) => remove.run(admin, json).await,
+            })
+    }
+}
+
+/// The three fields of an entity for scripts, and which of them are defaults.
+fn object(entity: &QuotaEntity) -> serde_json::Value {
+    let name = |name: &Option<QuotaName>| match name {
+        Some(QuotaName::Of(name)) => json!(name),
+        _ => json!(null),
+    };
+    let parts = [
+        ("user", &entity.user),
+        ("client", &entity.client_id),
+        ("ip", &entity.ip),
+    ];
+    let defaults = parts
+        .iter()
+        .filter(|(_, name)| **name == Some(QuotaName::Default));
+    let defaults: Vec<_> = defaults.map(|(part, _)| *part).collect();
+    json!({
+        "user": name(&entity.user), "client": name(&entity.client_id), "ip": name(&entity.ip),
+        "defaults": defaults,
+    })
+}
+
+async fn list(admin: &Admin, of: &QuotaEntity, json: bool) -> Result<()> {
+    let mut out = std::io::stdout().lock();
+    let mut table = Table::new([
+        "USER",
+        "CLIENT",
+        "IP",
+        "PRODUCE",
+        "CONSUME",
+        "REQUESTS",
+        "CHANGES",
+        "CONNECTIONS",
+    ]);
+    for quota in admin.describe_quotas(of).await? {
+        if json {
+            let mut line = object(&quota.entity);
+            line["limits"] = json!(quota.limits);
+            writeln!(out, "{line}")?;
+            continue;
+        }
+        let name = |name: &Option<QuotaName>| match name {
+            Some(QuotaName::Of(name)) => plain(name),
+            Some(QuotaName::Default) => "(each)".to_owned(),
+            None => "-".to_owned(),
+        };
+        let [produce, consume, requests, changes, connections] = LIMITS.map(|limit| {
+            let Some(&value) = quota.limits.get(limit) else {
+                return "-".to_owned();
+            };
+            match limit {
+                "producer_byte_rate" | "consumer_byte_rate" => format!("{}/s", size(value)),
+                "request_percentage" => format!("{value}%"),
+                _ => format!("{value}/s"),
+            }
+        });
+        let entity = &quota.entity;
+        table.row([
+            name(&entity.user),
+            name(&entity.client_id),
+            name(&entity.ip),
+            produce,
+            consume,
+            requests,
+            changes,
+            connections,
+        ]);
+    }
+    if !json {
+        table.print(&mut out)?;
+    }
+    Ok(())
+}
+
+fn done(entity: &QuotaEntity, action: &str, json: bool) -> Result<()> {
+    let mut out = std::io::stdout().lock();
+    if json {
+        let mut line = object(entity);
+        line["done"] = json!(action);
+        writeln!(out, "{line}")?;
+    } else {
+        writeln!(out, "{action} the quota of {entity}")?;
+    }
+    Ok(())
+}
+
+impl Set {
+    async fn run(self, admin: &Admin, json: bool) -> Result<()> {
+        let entity = self.whom.some_entity()?;
+        let given = [
+            self.produce,
+            self.consume,
+            self.requests,
+            self.changes,
+            self.connections,
+        ];
+        let given = LIMITS.into_iter().zip(given);
+        let given = given.filter(|(_, value)| value.is_some());
+        let limits: Vec<_> = given.map(|(key, value)| (key.to_owned(), value)).collect();
+        if limits.is_empty() {
+            bail!("how much? Give --produce SIZE, --consume SIZE, --requests PERCENT or another");
+        }
+        if entity.ip.is_some() != self.connections.is_some()
+            || limits.len() > 1 && entity.ip.is_some()
+        {
+            bail!("--connections is for addresses, and the only limit that they have");
+        }
+        admin.alter_quotas(&entity, &limits, false).await?;
+        done(&entity, "set", json)
+    }
+}
+
+impl Remove {
+    async fn run(self, admin: &Admin, json: bool) -> Result<()> {
+        let entity = self.whom.some_entity()?;
+        let given = [
+            self.produce,
+            self.consume,
+            self.requests,
+            self.changes,
+            self.connections,
+        ];
+        let named = LIMITS.into_iter().zip(given).filter(|(_, given)| *given);
+        let named: Vec<&str> = named.map(|(key, _)| key).collect();
+        let quotas = admin.describe_quotas(&entity).await?;
+        let there = quotas.into_iter().find(|quota| quota.entity == entity);
+        let there = there.map(|quota| quota.limits).unwrap_or_default();
+        let is_meant = |key: &String| named.is_empty() || named.contains(&&**key);
+        let limits = there.into_keys().filter(is_meant);
+        let limits: Vec<_> = limits.map(|key| (key, None)).collect();
+        if limits.is_empty() {
+            bail!("{entity} has no such limit; `tidelog quota list` shows those there are");
+        }
+        admin.alter_quotas(&entity, &limits, false).await?;
+        done(&entity, "removed", json)
+    }
+}

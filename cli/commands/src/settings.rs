@@ -1,0 +1,171 @@
+//! Settings of brokers and groups, shown and changed at run time.
+
+use crate::output::{Table, name_value};
+use anyhow::{Result, bail};
+use clap::Args;
+use serde_json::{Value, json};
+use std::io::Write;
+use tidelog_values::units::plain_number;
+use tidelog_client::{Admin, ConfigChange, ConfigResource, ConfigSource};
+
+/// A setting with its new value, from `NAME=VALUE`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Assignment {
+    name: String,
+    /// As brokers take it: a time or size is a plain number.
+    value: String,
+    /// What was typed, where that is something else.
+    typed: Option<String>,
+}
+
+/// Reads one from the command line.
+pub fn assignment(text: &str) -> Result<Assignment, String> {
+    let (name, typed) = name_value(text)?;
+    let number = plain_number(&name, &typed).map_err(|error| error.to_string())?;
+    let (value, typed) = match number {
+        Some(number) => (number.to_string(), Some(typed)),
+        None => (typed, None),
+    };
+    Ok(Assignment { name, value, typed })
+}
+
+impl Assignment {
+    pub fn pair(&self) -> (String, String) {
+        (self.name.clone(), self.value.clone())
+    }
+
+    pub fn change(&self) -> ConfigChange {
+        let (name, value) = self.pair();
+        ConfigChange::Set(name, value)
+    }
+}
+
+/// The number that the setting `name` gets; the last one counts, as it does to brokers.
+pub fn number(set: &[Assignment], name: &str) -> Option<i64> {
+    let last = set.iter().rev().find(|one| one.name == name)?;
+    last.value.trim().parse().ok()
+}
+
+/// Says on standard error which numbers stand for the times and sizes that were typed.
+pub fn tell_numbers(set: &[Assignment]) {
+    for Assignment { name, value, typed } in set {
+        if let Some(typed) = typed {
+            eprintln!("{name}={value} ({typed})");
+        }
+    }
+}
+
+/// What is to be changed.
+#[derive(Debug, Args)]
+pub struct Changes {
+    /// Set NAME to VALUE; may be given several times. Times and sizes may have units: 7d, 1h30m,
+    /// 10MB, 1GiB
+    #[arg(long, value_name = "NAME=VALUE", value_parser = assignment)]
+    set: Vec<Assignment>,
+    /// Back to what holds without it; may be given several times
+    #[arg(long, value_name = "NAME")]
+    delete: Vec<String>,
+    /// Only check whether it could be done
+    #[arg(long)]
+    dry_run: bool,
+}
+
+impl Changes {
+    /// Makes them; what was done, for a sentence such as "altered broker 1".
+    ///
+    /// # Errors
+    /// When there are none, or the broker refuses one: then none is made.
+    pub async fn make(self, admin: &Admin, of: &ConfigResource) -> Result<&'static str> {
+        let set = self.set.iter().map(Assignment::change);
+        let delete = self.delete.into_iter().map(ConfigChange::Delete);
+        let changes: Vec<_> = set.chain(delete).collect();
+        if changes.is_empty() {
+            bail!("nothing to change; give --set or --delete");
+        }
+        admin.alter_configs(of, &changes, self.dry_run).await?;
+        tell_numbers(&self.set);
+        Ok(if self.dry_run {
+            "could alter"
+        } else {
+            "altered"
+        })
+    }
+}
+
+/// Prints settings: with `all`, also those at their default.
+///
+/// # Errors
+/// When they cannot be read.
+pub async fn show(admin: &Admin, of: &ConfigResource, all: bool, json: bool) -> Result<()> {
+    let entries = admin.describe_configs(of).await?;
+    let shown = entries
+        .iter()
+        .filter(|e| all || e.source != ConfigSource::Default);
+    let mut out = std::io::stdout().lock();
+    let mut table = Table::new(["SETTING", "VALUE", "FROM"]);
+    for entry in shown {
+        if json {
+            let line = json!({
+                "name": entry.name, "value": entry.value, "source": entry.source.to_string(),
+                "read_only": entry.read_only, "sensitive": entry.sensitive,
+            });
+            writeln!(out, "{line}")?;
+        }
+        table.row([
+            entry.name.clone(),
+            entry.value.clone().unwrap_or_else(|| "-".to_owned()),
+            entry.source.to_string(),
+        ]);
+    }
+    if !json {
+        table.print(&mut out)?;
+    }
+    Ok(())
+}
+
+/// Prints what was done to something: a sentence, or an object.
+///
+/// # Errors
+/// When nothing can be printed.
+pub fn done(json: bool, kind: &str, name: impl Into<Value>, action: &str) -> Result<()> {
+    let name = name.into();
+    let mut out = std::io::stdout().lock();
+    if json {
+        writeln!(out, "{}", json!({kind: name, "done": action}))?;
+        return Ok(());
+    }
+    let text = name
+        .as_str()
+        .map_or_else(|| name.to_string(), str::to_owned);
+    writeln!(out, "{action} {kind} {text}")?;
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn brokers_get_the_number_that_stands_for_what_was_typed() {
+        let pair = |text| assignment(text).map(|one| one.pair());
+        let expected = |name: &str, value: &str| Ok((name.to_owned(), value.to_owned()));
+        assert_eq!(
+            pair("retention.ms=7d"),
+            expected("retention.ms", "604800000")
+        );
+        assert_eq!(pair("retention.ms=-1"), expected("retention.ms", "-1"));
+        assert_eq!(
+            pair("cleanup.policy=compact"),
+            expected("cleanup.policy", "compact")
+        );
+        assignment("segment.bytes=big").unwrap_err();
+        assignment("segment.bytes").unwrap_err();
+        let set = ["a=1", "min.insync.replicas=5", "min.insync.replicas=2"];
+        let set: Vec<_> = set
+            .into_iter()
+            .map(|one| assignment(one).unwrap())
+            .collect();
+        assert_eq!(number(&set, "min.insync.replicas"), Some(2));
+        assert_eq!(number(&set, "retention.ms"), None);
+    }
+}

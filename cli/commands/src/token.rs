@@ -1,0 +1,180 @@
+//! `tidelog token`: delegation tokens (KIP-48).
+
+use crate::amounts::some_seconds;
+use crate::color::plain;
+use crate::output::{Table, Target};
+use anyhow::{Context, Result};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use clap::{Args, Subcommand};
+use serde_json::json;
+use std::io::Write;
+use std::time::Duration;
+use tidelog_values::date_time::rfc3339;
+use tidelog_client::{Admin, DelegationToken, NewDelegationToken};
+
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:\n  tidelog token create --sasl-user ann\n  \
+                        tidelog token list --sasl-user ann")]
+pub struct Token {
+    #[command(flatten)]
+    target: Target,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Create a delegation token, and print its ID and secret
+    ///
+    /// A client authenticates with SCRAM, the ID as its user name, the secret as its password, and
+    /// tokenauth=true. It then has the owner's permissions.
+    #[command(
+        after_help = "Example:\n  tidelog token create --renewer scheduler --max-lifetime 3d"
+    )]
+    Create {
+        /// The user whose permissions the token has; by default the one who creates it
+        #[arg(long, value_name = "USER")]
+        owner: Option<String>,
+        /// A user who may renew the token besides its owner; may be given several times
+        #[arg(long, value_name = "USER")]
+        renewer: Vec<String>,
+        /// The time after which the token cannot be renewed; by default the cluster's maximum
+        #[arg(long, value_name = "TIME", value_parser = some_seconds)]
+        max_lifetime: Option<u64>,
+    },
+    /// List delegation tokens, without their secrets
+    #[command(after_help = "Example:\n  tidelog token list --owner ann")]
+    List {
+        /// Only this user's tokens; may be given several times
+        #[arg(long, value_name = "USER")]
+        owner: Vec<String>,
+    },
+    /// Renew a delegation token
+    #[command(after_help = "Example:\n  tidelog token renew 5d0QhXN2RvmWkXg1vXoT6A --period 12h")]
+    Renew {
+        /// The token's ID
+        #[arg(allow_hyphen_values = true)]
+        id: String,
+        /// The time from now until it expires; at most and by default
+        /// delegation.token.expiry.time.ms
+        #[arg(long, value_name = "TIME", value_parser = some_seconds)]
+        period: Option<u64>,
+    },
+    /// Expire a delegation token
+    #[command(after_help = "Example:\n  tidelog token expire 5d0QhXN2RvmWkXg1vXoT6A")]
+    Expire {
+        /// The token's ID
+        #[arg(allow_hyphen_values = true)]
+        id: String,
+        /// The time from now until it expires; by default it expires at once
+        #[arg(long, value_name = "TIME", value_parser = some_seconds)]
+        after: Option<u64>,
+    },
+}
+
+impl Token {
+    /// # Errors
+    /// When the cluster rejects the request, or has no such token.
+    pub fn run(self) -> Result<()> {
+        let duration = |seconds: Option<u64>| seconds.map(Duration::from_secs);
+        self.target
+            .administer(async |admin, json| match self.command {
+                Command::Create {
+                    owner,
+                    renewer,
+                    max_lifetime,
+                } => {
+                    let mut new = NewDelegationToken::default();
+                    new.owner = owner;
+                    new.renewers = renewer;
+                    new.max_lifetime = duration(max_lifetime);
+                    create(admin, new, json).await
+                }
+                Command::List { owner } => list(admin, &owner, json).await,
+                Command::Renew { id, period } => {
+                    let hmac = find(admin, &id).await?.hmac;
+                    let renewed = admin.renew_delegation_token(&hmac, duration(period));
+                    report_expiry(&id, "expires", renewed.await?, json)
+                }
+                Command::Expire { id, after } => {
+                    let hmac = find(admin, &id).await?.hmac;
+                    let expired = admin.expire_delegation_token(&hmac, duration(after));
+                    let verb = if after.is_some() {
+                        "expires"
+                    } else {
+                        "expired"
+                    };
+                    report_expiry(&id, verb, expired.await?, json)
+                }
+            })
+    }
+}
+
+async fn create(admin: &Admin, new: NewDelegationToken, json: bool) -> Result<()> {
+    let mut token = admin.create_delegation_token(&new).await?;
+    token.renewers = new.renewers;
+    let secret = BASE64.encode(&token.hmac);
+    let mut out = std::io::stdout().lock();
+    if json {
+        let mut line = as_json(&token);
+        line["secret"] = secret.into();
+        return Ok(writeln!(out, "{line}")?);
+    }
+    writeln!(out, "id:      {}", plain(&token.id))?;
+    writeln!(out, "secret:  {secret}")?;
+    writeln!(out, "owner:   {}", plain(&token.owner))?;
+    writeln!(out, "expires: {}", time(token.expires_ms))?;
+    Ok(())
+}
+
+async fn list(admin: &Admin, owners: &[String], json: bool) -> Result<()> {
+    let owners = Some(owners).filter(|owners| !owners.is_empty());
+    let mut tokens = admin.describe_delegation_tokens(owners).await?;
+    tokens.sort_by_key(|token| token.issued_ms);
+    let mut out = std::io::stdout().lock();
+    if json {
+        return Ok((tokens.iter()).try_for_each(|token| writeln!(out, "{}", as_json(token)))?);
+    }
+    let mut table = Table::new(["ID", "OWNER", "RENEWERS", "EXPIRES", "RENEWABLE UNTIL"]);
+    for token in tokens {
+        table.row([
+            plain(&token.id),
+            plain(&token.owner),
+            plain(&token.renewers.join(", ")),
+            time(token.expires_ms),
+            time(token.ends_ms),
+        ]);
+    }
+    Ok(table.print(&mut out)?)
+}
+
+/// Kafka's protocol names a token by its secret, which owners and renewers may look up.
+async fn find(admin: &Admin, id: &str) -> Result<DelegationToken> {
+    let mut tokens = admin.describe_delegation_tokens(None).await?.into_iter();
+    tokens.find(|token| token.id == id).with_context(|| {
+        format!("there is no delegation token {id:?} that you may see; try `tidelog token list`")
+    })
+}
+
+fn report_expiry(id: &str, verb: &str, expires_ms: i64, json: bool) -> Result<()> {
+    let mut out = std::io::stdout().lock();
+    if json {
+        writeln!(out, "{}", json!({"id": id, "expires_ms": expires_ms}))?;
+    } else {
+        writeln!(out, "token {} {verb} at {}", plain(id), time(expires_ms))?;
+    }
+    Ok(())
+}
+
+fn as_json(token: &DelegationToken) -> serde_json::Value {
+    json!({
+        "id": token.id, "owner": token.owner, "requester": token.requester,
+        "renewers": token.renewers, "issued_ms": token.issued_ms, "expires_ms": token.expires_ms,
+        "renewable_until_ms": token.ends_ms,
+    })
+}
+
+fn time(ms: i64) -> String {
+    rfc3339(ms).unwrap_or_else(|| ms.to_string())
+}

@@ -1,0 +1,298 @@
+//! Whether somebody may do something, decided as brokers do: super users, then what forbids, then
+//! what allows, and where no rule is about a name, a setting.
+
+use crate::acl::words::{sentence, thing, user};
+use std::net::IpAddr;
+use tidelog_values::hosts;
+use tidelog_client::{
+    Admin, ConfigResource, Error, ErrorCode, NamePattern, Operation, ResourceKind, Result, Rule,
+    RuleFilter,
+};
+
+const SUPER_USERS: &str = "super.users";
+pub const EVERYBODY: &str = "allow.everyone.if.no.acl.found";
+
+/// What a cluster decides by.
+#[derive(Debug, Default)]
+pub struct Known {
+    /// None where no rules are asked.
+    rules: Option<Vec<Rule>>,
+    /// Apache Kafka tells neither this nor the next.
+    super_users: Option<String>,
+    everybody: Option<bool>,
+}
+
+/// Whether `principal` may do `operation` to what is named.
+pub struct Asked<'a> {
+    pub principal: &'a str,
+    pub host: Option<IpAddr>,
+    pub operation: Operation,
+    pub kind: ResourceKind,
+    pub name: &'a str,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Verdict<'a> {
+    /// Everybody may do everything.
+    NoRulesAsked,
+    SuperUser,
+    By(&'a Rule),
+    /// No rule is about the name.
+    NoRules,
+    /// Rules are about the name, and none says this.
+    Unmentioned,
+}
+
+impl Verdict<'_> {
+    pub fn rule(&self) -> Option<&Rule> {
+        match self {
+            Verdict::By(rule) => Some(rule),
+            _ => None,
+        }
+    }
+}
+
+/// A setting of the broker that is asked, where it tells.
+pub async fn settings<const N: usize>(
+    admin: &Admin,
+    names: [&str; N],
+) -> Result<[Option<String>; N]> {
+    let cluster = admin.describe_cluster().await?;
+    let some = cluster.brokers.first().map(|broker| broker.id);
+    let Some(broker) = cluster.controller.or(some) else {
+        return Ok(names.map(|_| None));
+    };
+    let broker = ConfigResource::Broker(broker);
+    let entries = admin.describe_configs(&broker).await?;
+    Ok(names.map(|name| {
+        let entry = entries.iter().find(|entry| entry.name == name);
+        entry.and_then(|entry| entry.value.clone())
+    }))
+}
+
+impl Known {
+    /// # Errors
+    /// When the client may see neither rules nor settings.
+    pub async fn ask(admin: &Admin) -> Result<Known> {
+        let rules = match admin.describe_rules(&RuleFilter::default()).await {
+            Ok(rules) => rules,
+            Err(Error::Broker { code, .. }) if code == ErrorCode::SECURITY_DISABLED => {
+                return Ok(Known::default());
+            }
+            Err(error) => return Err(error),
+        };
+        let [super_users, everybody] = settings(admin, [SUPER_USERS, EVERYBODY]).await?;
+        Ok(Known {
+            rules: Some(rules),
+            super_users,
+            everybody: everybody.map(|value| value == "true"),
+        })
+    }
+
+    pub fn decide(&self, asked: &Asked<'_>) -> Verdict<'_> {
+        let Some(rules) = &self.rules else {
+            return Verdict::NoRulesAsked;
+        };
+        let super_users = self.super_users.as_deref().unwrap_or_default();
+        let mut super_users = super_users.split(';').map(str::trim);
+        if super_users.any(|user| user == asked.principal) {
+            return Verdict::SuperUser;
+        }
+        let about = |rule: &&Rule| rule.kind == asked.kind && rule.names.covers(asked.name);
+        let about: Vec<&Rule> = rules.iter().filter(about).collect();
+        let counting = |denies| {
+            let mut about = about.iter();
+            about.find(|rule| rule.denies == denies && asked.is_met_by(rule))
+        };
+        match counting(true).or_else(|| counting(false)) {
+            Some(rule) => Verdict::By(rule),
+            None if about.is_empty() => Verdict::NoRules,
+            None => Verdict::Unmentioned,
+        }
+    }
+
+    pub fn allows(&self, verdict: &Verdict<'_>) -> bool {
+        match verdict {
+            Verdict::NoRulesAsked | Verdict::SuperUser => true,
+            Verdict::By(rule) => !rule.denies,
+            Verdict::NoRules => self.everybody == Some(true),
+            Verdict::Unmentioned => false,
+        }
+    }
+
+    /// Whether there is anything that not everybody may do.
+    pub fn asks_rules(&self) -> bool {
+        self.rules.is_some()
+    }
+
+    /// What the answers leave out, if anything.
+    pub fn unknown(&self) -> Option<String> {
+        let is_unknown = self.rules.is_some() && self.super_users.is_none();
+        is_unknown
+            .then(|| format!("this cluster does not tell its {SUPER_USERS}, who may do everything"))
+    }
+
+    /// The reason, as the end of a sentence.
+    pub fn because(&self, verdict: &Verdict<'_>, asked: &Asked<'_>) -> String {
+        let about = thing(asked.kind, &NamePattern::Literal(asked.name.to_owned()));
+        match verdict {
+            Verdict::NoRulesAsked => {
+                "the cluster asks no rules: authorizer.class.name is not set".to_owned()
+            }
+            Verdict::SuperUser => {
+                format!("{} is a super user ({SUPER_USERS})", user(asked.principal))
+            }
+            Verdict::By(rule) => format!("a rule says that {}", sentence(rule)),
+            Verdict::NoRules => match self.everybody {
+                Some(everybody) => {
+                    format!("no rule is about {about} and {EVERYBODY}={everybody}")
+                }
+                None => format!(
+                    "no rule is about {about}; only {EVERYBODY}=true would allow it, which this \
+                     cluster does not tell"
+                ),
+            },
+            Verdict::Unmentioned => format!("no rule about {about} allows it"),
+        }
+    }
+}
+
+impl Asked<'_> {
+    fn is_met_by(&self, rule: &Rule) -> bool {
+        let is_theirs = rule.principal == "User:*" || rule.principal == self.principal;
+        let is_host = rule.host == "*"
+            || (self.host).is_some_and(|host| hosts::covers(&rule.host, host.to_canonical()));
+        let is_said = rule.operation == self.operation
+            || rule.operation == Operation::All
+            || (!rule.denies && implies(rule.operation, self.operation));
+        is_theirs && is_host && is_said
+    }
+}
+
+/// Whether a rule that allows one operation allows the other as well.
+fn implies(allowed: Operation, asked: Operation) -> bool {
+    use Operation::{Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
+    match asked {
+        Describe => matches!(allowed, Read | Write | Delete | Alter),
+        DescribeConfigs => allowed == AlterConfigs,
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use Operation::{Describe, Read, Write};
+
+    fn rule(user: &str, operation: Operation, name: &str) -> Rule {
+        let pattern = match name.strip_suffix('-') {
+            Some(_) => NamePattern::Prefixed(name.to_owned()),
+            None => NamePattern::Literal(name.to_owned()),
+        };
+        Rule::allow(user, operation, ResourceKind::Topic, pattern)
+    }
+
+    #[test]
+    fn the_answer_is_that_of_a_broker() {
+        let known = Known {
+            rules: Some(vec![
+                rule("ann", Read, "orders-"),
+                rule("ann", Read, "orders-secret").denied(),
+                rule("*", Write, "log").from_host("10.0.0.1"),
+                rule("eve", Write, "log").from_host("10.1.0.0/16"),
+            ]),
+            super_users: Some("User:root; User:CN=admin,O=Shop".to_owned()),
+            everybody: Some(true),
+        };
+        let ask = |user: &str, operation, name: &str, host: Option<&str>| {
+            let asked = Asked {
+                principal: &format!("User:{user}"),
+                host: host.and_then(|host| host.parse().ok()),
+                operation,
+                kind: ResourceKind::Topic,
+                name,
+            };
+            let verdict = known.decide(&asked);
+            (known.allows(&verdict), known.because(&verdict, &asked))
+        };
+        for (user, operation, name, host, allowed, because) in [
+            ("root", Write, "x", None, true, "is a super user"),
+            ("CN=admin,O=Shop", Write, "x", None, true, "is a super user"),
+            (
+                "ann",
+                Read,
+                "orders-1",
+                None,
+                true,
+                "ann may read topic orders-*",
+            ),
+            ("ann", Describe, "orders-1", None, true, "ann may read"),
+            (
+                "ann",
+                Write,
+                "orders-1",
+                None,
+                false,
+                "no rule about topic orders-1",
+            ),
+            (
+                "ann",
+                Read,
+                "orders-secret",
+                None,
+                false,
+                "ann may not read",
+            ),
+            ("ann", Describe, "orders-secret", None, true, "orders-*"),
+            (
+                "bob",
+                Write,
+                "log",
+                Some("10.0.0.1"),
+                true,
+                "everybody may write",
+            ),
+            (
+                "bob",
+                Write,
+                "log",
+                Some("::ffff:10.0.0.1"),
+                true,
+                "everybody may write",
+            ),
+            ("bob", Write, "log", None, false, "no rule about topic log"),
+            (
+                "eve",
+                Write,
+                "log",
+                Some("10.1.2.3"),
+                true,
+                "from 10.1.0.0/16",
+            ),
+            (
+                "bob",
+                Write,
+                "other",
+                None,
+                true,
+                "no rule is about topic other",
+            ),
+        ] {
+            let (is_allowed, told) = ask(user, operation, name, host);
+            assert!(
+                is_allowed == allowed && told.contains(because),
+                "{user} {name}: {told}"
+            );
+        }
+        assert_eq!(known.unknown(), None);
+        let open = Known::default();
+        let asked = Asked {
+            principal: "User:x",
+            host: None,
+            operation: Read,
+            kind: ResourceKind::Topic,
+            name: "t",
+        };
+        assert!(open.allows(&open.decide(&asked)));
+    }
+}

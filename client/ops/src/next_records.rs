@@ -1,0 +1,90 @@
+//! The records that a queue hands out next, read as any other reader does: they stay where they are.
+
+use crate::reader::Reader;
+use crate::{ends, queue};
+use tidelog_values::date_time::now_ms;
+use tidelog_client::{
+    Admin, ConsumerRecord, QueueRecords, Result, ShareGroupProgress, StartPosition,
+};
+
+/// The header with the queue that a copy is for.
+const COPY_FOR: &str = "__dlq.redrive.group";
+
+/// At most `count`, partition by partition, as they wait side by side. Each partition's are given to
+/// `show`, which may fail.
+///
+/// # Errors
+/// Those of `show`, and when a partition cannot be read.
+pub async fn each<E: From<tidelog_client::Error>>(
+    admin: &Admin,
+    reader: &mut Reader,
+    queue: &queue::Known,
+    count: usize,
+    mut show: impl FnMut(Vec<ConsumerRecord>) -> Result<(), E>,
+) -> Result<(), E> {
+    let begun = queue.partitions.iter();
+    let begun: Vec<_> = begun.filter(|(_, one)| one.start.is_some()).collect();
+    let places = begun.iter().map(|(place, _)| (*place).clone());
+    let ends = ends(admin, places.collect(), StartPosition::Latest).await?;
+    let mut left = count;
+    for (place, progress) in begun {
+        let offsets = given_back(progress, now_ms()).take(left).collect();
+        let mut records = reader.at(place, offsets).await?;
+        let rest = left - records.len();
+        let end = ends.get(place).copied().unwrap_or(0);
+        let is_wanted = |record: &ConsumerRecord| is_for(record, &queue.description.group_id);
+        let new = reader.from(place, first_new(progress)..end, rest, is_wanted);
+        records.extend(new.await?);
+        left -= records.len();
+        show(records)?;
+    }
+    Ok(())
+}
+
+/// A copy that was brought back for one queue is for no other.
+fn is_for(record: &ConsumerRecord, group: &str) -> bool {
+    let last = record.headers.last();
+    let of = last.filter(|header| header.key == COPY_FOR);
+    of.is_none_or(|header| header.value.as_deref() == Some(group.as_bytes()))
+}
+
+/// Those that were given back and whose pause is over: they are handed out before new ones.
+fn given_back(progress: &ShareGroupProgress, now_ms: i64) -> impl Iterator<Item = i64> + '_ {
+    let records = progress.queue.iter().flat_map(|queue| &queue.records);
+    let is_due = move |records: &&QueueRecords| {
+        records.member_id.is_none() && records.until_ms.is_none_or(|until| until <= now_ms)
+    };
+    let due = records.filter(is_due);
+    due.flat_map(|records| records.first_offset..=records.last_offset)
+}
+
+/// Where the records begin that nobody has had.
+fn first_new(progress: &ShareGroupProgress) -> i64 {
+    let next = progress.queue.as_ref().and_then(|queue| queue.next_offset);
+    next.or(progress.start).unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tidelog_client::Header;
+
+    #[test]
+    fn copies_for_other_queues_are_not_shown() {
+        let mut record = ConsumerRecord {
+            topic: "t".into(),
+            partition: 0,
+            offset: 0,
+            timestamp_ms: 0,
+            key: None,
+            value: None,
+            headers: Vec::new(),
+        };
+        assert!(is_for(&record, "jobs"));
+        record.headers.push(Header {
+            key: COPY_FOR.to_owned(),
+            value: Some("jobs".into()),
+        });
+        assert!(is_for(&record, "jobs") && !is_for(&record, "others"));
+    }
+}

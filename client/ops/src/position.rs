@@ -1,0 +1,290 @@
+//! Places in a partition as people name them, for the client.
+
+use crate::Offsets;
+use tidelog_values::date_time::{self, now_ms};
+use tidelog_values::position::{Place, place};
+use tidelog_client::{Admin, Consumer, Result, StartPosition, TopicPartition};
+
+/// Offsets from here on, and below the next power of ten, are the milliseconds of the years 2001 to
+/// 2286.
+const MS_LIKE: std::ops::Range<i64> = 1_000_000_000_000..10_000_000_000_000;
+/// The same years in seconds, as `date +%s` prints them. Of milliseconds they are a few months of
+/// 1970.
+const SECONDS_LIKE: std::ops::Range<i64> = 1_000_000_000..10_000_000_000;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Position {
+    At(StartPosition),
+    /// `+N`.
+    Forward(i64),
+    /// `-N`.
+    Back(i64),
+    /// Milliseconds before now.
+    Ago(i64),
+}
+
+/// Reads what somebody has written.
+///
+/// # Errors
+/// When it names no place: what does.
+pub fn position(text: &str) -> Result<Position, String> {
+    Ok(match place(text)? {
+        Place::Earliest => Position::At(StartPosition::Earliest),
+        Place::Latest => Position::At(StartPosition::Latest),
+        Place::Offset(offset) => Position::At(StartPosition::Offset(offset)),
+        Place::Time(ms) => Position::At(StartPosition::Timestamp(ms)),
+        Place::Forward(count) => Position::Forward(count),
+        Place::Back(count) => Position::Back(count),
+        Place::Ago(ms) => Position::Ago(ms),
+    })
+}
+
+/// The time so long ago; no earlier than 1970, as smaller numbers mean other things to brokers.
+pub fn ago(ms: i64) -> StartPosition {
+    StartPosition::Timestamp((now_ms() - ms).max(0))
+}
+
+/// The offset that `position` stands for in each partition. The last N are counted from the end,
+/// and begin no earlier than what is kept.
+///
+/// # Errors
+/// When a partition's leader does not say.
+pub async fn find(
+    consumer: &Consumer,
+    places: &[TopicPartition],
+    position: Position,
+) -> Result<Offsets> {
+    let mut answers = Vec::new();
+    for start in questions(position) {
+        answers.push(by_place(consumer.offsets(asked(places, start)).await?));
+    }
+    Ok(answer(position, answers))
+}
+
+/// The same for who reads committed records only, without a consumer.
+///
+/// # Errors
+/// When a partition's leader does not say.
+pub async fn find_committed(
+    admin: &Admin,
+    places: &[TopicPartition],
+    position: Position,
+) -> Result<Offsets> {
+    let mut answers = Vec::new();
+    for start in questions(position) {
+        let found = admin.committed_offsets(asked(places, start)).await?;
+        answers.push(by_place(found));
+    }
+    Ok(answer(position, answers))
+}
+
+/// What partitions have to be asked for.
+fn questions(position: Position) -> Vec<StartPosition> {
+    match position {
+        Position::At(start) => vec![start],
+        Position::Ago(ms) => vec![ago(ms)],
+        // There is nothing to count from: the sign is that of the number.
+        Position::Forward(offset) => vec![StartPosition::Offset(offset)],
+        Position::Back(_) => vec![StartPosition::Earliest, StartPosition::Latest],
+    }
+}
+
+/// What the answers to [`questions`] amount to.
+fn answer(position: Position, mut answers: Vec<Offsets>) -> Offsets {
+    let mut found = answers.pop().unwrap_or_default();
+    if let (Position::Back(count), Some(first)) = (position, answers.pop()) {
+        for (place, offset) in &mut found {
+            let kept = first.get(place).copied().unwrap_or(0);
+            *offset = (*offset - count).max(kept);
+        }
+    }
+    found
+}
+
+fn asked(places: &[TopicPartition], start: StartPosition) -> Vec<(String, i32, StartPosition)> {
+    let places = places.iter();
+    places
+        .map(|place| (place.topic.to_string(), place.partition, start))
+        .collect()
+}
+
+fn by_place(found: Vec<(String, i32, i64)>) -> Offsets {
+    let found = found.into_iter();
+    found
+        .map(|(topic, partition, offset)| (TopicPartition::new(topic, partition), offset))
+        .collect()
+}
+
+/// What to say when an offset beyond every end looks like a time.
+pub fn time_hint(offset: i64) -> Option<String> {
+    let time = date_time::rfc3339(offset).filter(|_| MS_LIKE.contains(&offset))?;
+    Some(format!(
+        "it looks like milliseconds since 1970; for the time {time} write @{offset}"
+    ))
+}
+
+/// What to say when a time in 1970 looks like seconds that were taken for milliseconds.
+pub fn seconds_hint(position: Position) -> Option<String> {
+    let ms = match position {
+        Position::At(StartPosition::Timestamp(ms)) if SECONDS_LIKE.contains(&ms) => ms,
+        _ => return None,
+    };
+    let (read, meant) = (date_time::rfc3339(ms)?, date_time::rfc3339(ms * 1000)?);
+    Some(format!(
+        "@{ms} is {read}, in milliseconds; for {meant} write @{ms}000"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    #[test]
+    fn a_place_is_said_in_many_ways() {
+        let at_time = |ms| Position::At(StartPosition::Timestamp(ms));
+        for (text, expected) in [
+            ("earliest", Position::At(StartPosition::Earliest)),
+            ("Beginning", Position::At(StartPosition::Earliest)),
+            ("LATEST", Position::At(StartPosition::Latest)),
+            ("end", Position::At(StartPosition::Latest)),
+            ("Now", Position::Ago(0)),
+            ("17", Position::At(StartPosition::Offset(17))),
+            // A number is an offset, even one that is a date without its dashes.
+            ("20261220", Position::At(StartPosition::Offset(20_261_220))),
+            ("+17", Position::Forward(17)),
+            ("-17", Position::Back(17)),
+            ("Start", Position::At(StartPosition::Earliest)),
+            ("@17", at_time(17)),
+            ("2026-12-20", at_time(1_797_724_800_000)),
+            ("2026-11-25T14:30:36+01:00", at_time(1_795_613_436_000)),
+            ("5m", Position::Ago(300_000)),
+            ("1h30m", Position::Ago(5_400_000)),
+            ("1w", Position::Ago(604_800_000)),
+        ] {
+            assert_eq!(position(text), Ok(expected), "{text}");
+        }
+        for wrong in [
+            "",
+            "x",
+            "--1",
+            "@-1",
+            "@",
+            "+",
+            "-",
+            "h",
+            "-2h",
+            "1969-12-31",
+            "99999999999999999d",
+            "9223372036854775808",
+        ] {
+            let said = position(wrong).unwrap_err();
+            assert!(said.contains("2026-12-20"), "{said}");
+        }
+    }
+
+    #[test]
+    fn only_offsets_that_may_be_times_are_told_so() {
+        let hint = time_hint(1_797_748_463_727).unwrap();
+        assert!(hint.ends_with("@1797748463727"), "{hint}");
+        assert!(hint.contains("2026-12-20T"), "{hint}");
+        assert_eq!(time_hint(1_797_748_463), None);
+    }
+
+    #[test]
+    fn seconds_that_are_taken_for_milliseconds_are_told_so() {
+        let hint = |text| seconds_hint(position(text).unwrap());
+        let told = hint("@1797748463").unwrap();
+        assert!(told.starts_with("@1797748463 is 1970-01-21T"), "{told}");
+        assert!(told.ends_with("write @1797748463000"), "{told}");
+        for right in [
+            "@1797748463000",
+            "@17",
+            "1797748463",
+            "-5",
+            "1h",
+            "2026-12-20",
+            "@9223372036854775807",
+        ] {
+            assert_eq!(hint(right), None, "{right}");
+        }
+    }
+
+    #[test]
+    fn the_last_records_are_counted_from_the_end() {
+        let of = |offset| Offsets::from([(TopicPartition::new("t", 0), offset)]);
+        assert_eq!(answer(Position::Back(3), vec![of(2), of(9)]), of(6));
+        assert_eq!(answer(Position::Back(8), vec![of(2), of(9)]), of(2));
+        assert_eq!(answer(Position::Ago(8), vec![of(5)]), of(5));
+    }
+
+    #[test]
+    fn a_time_ago_is_never_before_1970() {
+        assert_eq!(ago(i64::MAX), StartPosition::Timestamp(0));
+    }
+
+    /// How `group reset-offsets --to` and `consume --offset` were first released to read a text.
+    fn released(text: &str, of_consume: bool) -> Option<Position> {
+        let number = |text: &str| text.parse::<i64>().ok().filter(|&n| n >= 0);
+        let at = |start| Some(Position::At(start));
+        match text {
+            "earliest" => return at(StartPosition::Earliest),
+            "latest" => return at(StartPosition::Latest),
+            "beginning" if of_consume => return at(StartPosition::Earliest),
+            "end" if of_consume => return at(StartPosition::Latest),
+            _ => {}
+        }
+        if let Some(time) = text.strip_prefix('@') {
+            return at(StartPosition::Timestamp(number(time)?));
+        }
+        if let Some(less) = text.strip_prefix('-') {
+            return Some(Position::Back(number(less)?));
+        }
+        if of_consume {
+            return at(StartPosition::Offset(number(text)?));
+        }
+        if let Some(more) = text.strip_prefix('+') {
+            return Some(Position::Forward(number(more)?));
+        }
+        let units = [
+            ("s", 1_000),
+            ("m", 60_000),
+            ("h", 3_600_000),
+            ("d", 86_400_000),
+        ];
+        for (unit, ms) in units {
+            if let Some(count) = text.strip_suffix(unit) {
+                return Some(Position::Ago(number(count)?.checked_mul(ms)?));
+            }
+        }
+        match number(text) {
+            Some(offset) => at(StartPosition::Offset(offset)),
+            None => at(StartPosition::Timestamp(
+                date_time::parse_ms(text).filter(|&ms| ms >= 0)?,
+            )),
+        }
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(2_000))]
+
+        #[test]
+        fn what_was_read_once_keeps_its_meaning(
+            text in "[-@+]?[0-9]{0,14}[smhdw]?|[a-z]{0,8}|[-+@0-9a-zT:.]{0,12}\
+                     |(19[78]|20[0-9])[0-9]-[01][0-9]-[0-3][0-9](T[0-2][0-9]:[0-5][0-9](Z|[+-]0[0-9]:00)?)?"
+        ) {
+            let read = position(&text).ok();
+            if let Some(place) = released(&text, false) {
+                prop_assert_eq!(read, Some(place), "{}", text);
+            }
+            match (released(&text, true), read) {
+                // It has always taken a sign before an offset for what it is in arithmetic.
+                (Some(Position::At(StartPosition::Offset(n))), Some(Position::Forward(read))) => {
+                    prop_assert_eq!(n, read);
+                }
+                (Some(place), read) => prop_assert_eq!(read, Some(place), "{}", text),
+                (None, _) => {}
+            }
+        }
+    }
+}

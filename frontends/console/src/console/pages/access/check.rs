@@ -1,0 +1,122 @@
+//! How this cluster is shut, and whether somebody may do something.
+
+use super::spoken::{Choice, Spoken, choices, right};
+use super::{Tab, closed, may_change};
+use crate::console::{Console, Frame, Result, Section, Visit, render};
+use crate::house::CLUSTER;
+use askama::Template;
+use axum::Router;
+use axum::extract::Query;
+use axum::response::Response;
+use axum::routing::get;
+use serde::Deserialize;
+use std::net::IpAddr;
+use std::sync::Arc;
+use tidelog_client::{NamePattern, ResourceKind, Rule};
+use tidelog_ops::acl::verdict::{Asked, Known};
+use tidelog_ops::acl::words::{self, plain_sentence};
+
+pub fn routes() -> Router<Arc<Console>> {
+    Router::new().route("/ui/access", get(show))
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Question {
+    user: String,
+    right: String,
+    name: String,
+    host: String,
+}
+
+struct Answer {
+    is_allowed: bool,
+    sentence: String,
+    because: String,
+    /// What the cluster does not tell.
+    unknown: Option<String>,
+    /// Address of the page that changes it, and its words.
+    remedy: Option<(String, &'static str)>,
+}
+
+#[derive(Template)]
+#[template(path = "access_overview.html")]
+struct Page {
+    frame: Frame,
+    tab: Tab,
+    /// Whether whoever looks had to say who they are.
+    needs_login: bool,
+    asks_rules: bool,
+    choices: Vec<(String, Vec<Choice>)>,
+    asked: Question,
+    answer: Option<Result<Answer, String>>,
+}
+
+async fn show(visit: Visit, Query(asked): Query<Question>) -> Result<Response> {
+    if let Some(closed) = closed(&visit) {
+        return closed;
+    }
+    let known = Known::ask(&*visit.admin().await?).await?;
+    let may_change = may_change(&visit);
+    let answer = (!asked.user.is_empty()).then(|| answer(&known, &asked, may_change));
+    let page = Page {
+        frame: visit.frame(Section::Access, "Access"),
+        tab: Tab::Overview,
+        needs_login: visit.console.house.needs_login(visit.person.address.ip()),
+        asks_rules: known.asks_rules(),
+        choices: choices(),
+        asked,
+        answer,
+    };
+    render(&visit, &page)
+}
+
+/// # Errors
+/// What makes no sense in the question.
+fn answer(known: &Known, asked: &Question, may_change: bool) -> Result<Answer, String> {
+    let (kind, operation) = right(&asked.right).ok_or("What is it that they may do?")?;
+    let name = match (kind, asked.name.trim()) {
+        (ResourceKind::Cluster, _) => CLUSTER,
+        (_, "") => return Err(format!("Which {}?", words::word(kind))),
+        (_, name) => name,
+    };
+    let host = match asked.host.trim() {
+        "" => None,
+        host => Some(host.parse::<IpAddr>()),
+    };
+    let host = host.transpose();
+    let host = host.map_err(|_| format!("From where: {:?} is no IP address.", asked.host))?;
+    let who = words::user(asked.user.trim());
+    let question = Asked {
+        principal: &format!("User:{who}"),
+        host,
+        operation,
+        kind,
+        name,
+    };
+    let verdict = known.decide(&question);
+    let is_allowed = known.allows(&verdict);
+    let names = NamePattern::Literal(name.to_owned());
+    let mut rule = Rule::allow(who, operation, kind, names);
+    if let Some(host) = host {
+        rule = rule.from_host(host.to_string());
+    }
+    let remedy = may_change.then(|| match verdict.rule() {
+        Some(rule) => {
+            let place = format!("/ui/access/rules/remove?{}", Spoken::of(rule).query());
+            (place, "Remove that rule")
+        }
+        None => {
+            let place = format!("/ui/access/rules/new?{}", Spoken::of(&rule).query());
+            (place, "Allow it")
+        }
+    });
+    let answered = if is_allowed { rule } else { rule.denied() };
+    Ok(Answer {
+        is_allowed,
+        sentence: plain_sentence(&answered),
+        because: known.because(&verdict, &question),
+        unknown: known.unknown(),
+        remedy: remedy.filter(|_| !is_allowed),
+    })
+}

@@ -1,0 +1,85 @@
+//! Who gets in, and who may do what. All of it is asked of the cluster in the name of whoever
+//! looks, and the words are those of `tidelog acl`.
+
+mod check;
+mod limits;
+mod new_rule;
+mod removal;
+mod rules;
+mod spoken;
+mod user;
+mod users;
+
+use crate::console::{Console, Frame, Result, Section, Visit, render};
+use crate::house::CLUSTER;
+use askama::Template;
+use axum::Router;
+use axum::response::Response;
+use std::sync::Arc;
+use tidelog_client::{Admin, Error, ErrorCode, Operation, ResourceKind, Rule, RuleFilter};
+use tidelog_ops::acl::words::command;
+
+pub fn routes() -> Router<Arc<Console>> {
+    Router::new()
+        .merge(check::routes())
+        .merge(limits::routes())
+        .merge(new_rule::routes())
+        .merge(removal::routes())
+        .merge(rules::routes())
+        .merge(user::routes())
+        .merge(users::routes())
+}
+
+/// The part that is open. These pages have the fields `frame` and `tab`, and their templates extend
+/// `access.html`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Tab {
+    Overview,
+    Users,
+    Rules,
+}
+
+impl Tab {
+    const ALL: [(Tab, &'static str, &'static str); 3] = [
+        (Tab::Overview, "/ui/access", "Overview"),
+        (Tab::Users, "/ui/access/users", "Users"),
+        (Tab::Rules, "/ui/access/rules", "Rules"),
+    ];
+}
+
+/// What there is to see for those who may not see the others.
+#[derive(Template)]
+#[template(path = "access_closed.html")]
+struct Closed {
+    frame: Frame,
+    name: String,
+    /// What gives the right.
+    remedy: String,
+}
+
+/// The page for those who may not see who may do what.
+fn closed(visit: &Visit) -> Option<Result<Response>> {
+    if visit.may(Operation::Describe, (ResourceKind::Cluster, CLUSTER)) {
+        return None;
+    }
+    let name = visit.person.name.clone();
+    let page = Closed {
+        frame: visit.frame(Section::Access, "Access"),
+        remedy: command(&name, Operation::Describe, ResourceKind::Cluster, CLUSTER),
+        name,
+    };
+    Some(render(visit, &page))
+}
+
+/// Whether this person may change users and rules.
+fn may_change(visit: &Visit) -> bool {
+    visit.may(Operation::Alter, (ResourceKind::Cluster, CLUSTER))
+}
+
+/// The rules that a filter finds; `None` where the cluster asks none.
+async fn find_rules(admin: &Admin, filter: &RuleFilter) -> Result<Option<Vec<Rule>>, Error> {
+    match admin.describe_rules(filter).await {
+        Err(error) if error.code() == Some(ErrorCode::SECURITY_DISABLED) => Ok(None),
+        found => found.map(Some),
+    }
+}

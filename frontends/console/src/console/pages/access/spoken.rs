@@ -1,0 +1,220 @@
+//! A rule as forms and addresses have it.
+
+use crate::console::encoded;
+use serde::Deserialize;
+use tidelog_client::{NamePattern, Operation, ResourceKind, Rule};
+use tidelog_ops::acl::words::{self, KINDS, host, option, option_of, pattern, plain_deed, verb};
+
+/// In `kind`: names as people type them, where a star at the end stands for the rest.
+const TYPED: &str = "";
+const PREFIXED: &str = "prefixed";
+const LITERAL: &str = "literal";
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+pub struct Spoken {
+    pub user: String,
+    /// `not`, or nothing.
+    pub may: String,
+    /// Such as `topic.read`.
+    pub right: String,
+    pub names: String,
+    pub kind: String,
+    /// Nothing is everywhere.
+    pub host: String,
+}
+
+/// A right that can be chosen: how it is sent, and what is read.
+pub struct Choice {
+    pub code: String,
+    pub text: String,
+}
+
+/// All rights, by the thing that they are about.
+pub fn choices() -> Vec<(String, Vec<Choice>)> {
+    let kinds = KINDS.iter().map(|(kind, _, word, operations)| {
+        let all = operations.iter().chain(&[Operation::All]);
+        let choices = all.map(|operation| Choice {
+            code: code(*kind, *operation),
+            text: format!("{} {word}", verb(*operation)),
+        });
+        (heading(word), choices.collect())
+    });
+    kinds.collect()
+}
+
+/// `topic` as `Topic`, `the cluster` as `Cluster`.
+fn heading(word: &str) -> String {
+    let mut letters = word.trim_start_matches("the ").chars();
+    let first = letters.next().into_iter().flat_map(char::to_uppercase);
+    first.chain(letters).collect()
+}
+
+fn code(kind: ResourceKind, operation: Operation) -> String {
+    format!("{}.{}", option_of(kind), option(operation))
+}
+
+/// What a right is about, and what is done.
+pub fn right(code: &str) -> Option<(ResourceKind, Operation)> {
+    let all = KINDS.iter().flat_map(|(kind, _, _, operations)| {
+        let all = operations.iter().chain(&[Operation::All]);
+        all.map(|operation| (*kind, *operation))
+    });
+    let mut all = all;
+    all.find(|(kind, operation)| self::code(*kind, *operation) == code)
+}
+
+impl Spoken {
+    /// Exactly that rule.
+    pub fn of(rule: &Rule) -> Spoken {
+        let kind = match rule.names {
+            NamePattern::Prefixed(_) => PREFIXED,
+            _ => LITERAL,
+        };
+        Spoken {
+            user: words::user(&rule.principal).to_owned(),
+            may: if rule.denies { "not" } else { "" }.to_owned(),
+            right: code(rule.kind, rule.operation),
+            names: rule.names.name().to_owned(),
+            kind: kind.to_owned(),
+            host: rule.host.clone(),
+        }
+    }
+
+    /// # Errors
+    /// What is missing, or wrong.
+    pub fn rule(&self) -> Result<Rule, String> {
+        let user = words::user(self.user.trim());
+        if user.is_empty() {
+            return Err("Whose rule is it? A star stands for everybody.".to_owned());
+        }
+        let (kind, operation) = right(&self.right).ok_or("What is it that they may do?")?;
+        let mut rule = if kind == ResourceKind::Cluster {
+            Rule::allow_to_cluster(user, operation)
+        } else {
+            let names = match &*self.kind {
+                TYPED => pattern(self.names.trim()),
+                PREFIXED => NamePattern::Prefixed(self.names.clone()),
+                _ => NamePattern::Literal(self.names.clone()),
+            };
+            if names.name().is_empty() {
+                let word = words::word(kind);
+                return Err(format!("Which {word}? A star stands for all."));
+            }
+            Rule::allow(user, operation, kind, names)
+        };
+        if !self.host.trim().is_empty() {
+            let host = host(self.host.trim());
+            rule = rule.from_host(host.map_err(|reason| format!("From where: {reason}."))?);
+        }
+        Ok(if self.may == "not" {
+            rule.denied()
+        } else {
+            rule
+        })
+    }
+
+    /// As part of an address.
+    pub fn query(&self) -> String {
+        let fields = [
+            ("user", &self.user),
+            ("may", &self.may),
+            ("right", &self.right),
+            ("names", &self.names),
+            ("kind", &self.kind),
+            ("host", &self.host),
+        ];
+        let given = fields.iter().filter(|(_, value)| !value.is_empty());
+        let given = given.map(|(name, value)| format!("{name}={}", encoded(value)));
+        given.collect::<Vec<_>>().join("&")
+    }
+}
+
+/// A rule in a list.
+pub struct Line {
+    pub user: String,
+    /// Such as `may read topic orders`.
+    pub deed: String,
+    pub denies: bool,
+    /// Address of the page that removes it; none for what only newer tools know.
+    pub removal: Option<String>,
+}
+
+impl Line {
+    pub fn of(rule: &Rule) -> Line {
+        let spoken = Spoken::of(rule);
+        let is_known = spoken.rule().as_ref() == Ok(rule);
+        Line {
+            user: words::user(&rule.principal).to_owned(),
+            deed: plain_deed(rule),
+            denies: rule.denies,
+            removal: is_known.then(|| format!("/ui/access/rules/remove?{}", spoken.query())),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tidelog_ops::acl::words::plain_sentence;
+
+    #[test]
+    fn every_right_can_be_chosen_and_is_itself_again() {
+        for (_, choices) in choices() {
+            for choice in choices {
+                let (kind, operation) = right(&choice.code).expect(&choice.code);
+                for names in ["a*", "*", "a"] {
+                    let literal = NamePattern::Literal(names.to_owned());
+                    let prefixed = NamePattern::Prefixed(names.to_owned());
+                    for names in [literal, prefixed] {
+                        let mut rule = Rule::allow("CN=a,O=b/c&d", operation, kind, names);
+                        if kind == ResourceKind::Cluster {
+                            rule = Rule::allow_to_cluster("ann", operation);
+                        }
+                        let rule = rule.from_host("10.0.0.0/8").denied();
+                        assert_eq!(Spoken::of(&rule).rule(), Ok(rule.clone()));
+                        assert!(Line::of(&rule).removal.is_some());
+                    }
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn what_is_typed_becomes_a_rule() {
+        let typed = |user: &str, right: &str, names: &str, host: &str| Spoken {
+            user: user.to_owned(),
+            right: right.to_owned(),
+            names: names.to_owned(),
+            host: host.to_owned(),
+            ..Spoken::default()
+        };
+        let told = |typed: Spoken| typed.rule().map(|rule| plain_sentence(&rule));
+        for (typed, expected) in [
+            (
+                typed(" ann ", "topic.read", "orders-*", ""),
+                "ann may read topics that begin with orders-",
+            ),
+            (
+                typed("*", "group.delete", "*", "10.0.0.1"),
+                "everybody may delete every group from 10.0.0.1",
+            ),
+            (
+                typed("ann", "cluster.alter", "", ""),
+                "ann may alter the cluster",
+            ),
+        ] {
+            assert_eq!(told(typed).as_deref(), Ok(expected));
+        }
+        for (typed, missing) in [
+            (typed("", "topic.read", "a", ""), "Whose"),
+            (typed("ann", "", "a", ""), "What"),
+            (typed("ann", "group.write", "a", ""), "What"),
+            (typed("ann", "topic.read", " ", ""), "Which topic"),
+            (typed("ann", "topic.read", "a", "here"), "an IP address"),
+        ] {
+            let refused = told(typed).expect_err(missing);
+            assert!(refused.contains(missing), "{refused}");
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! One setting of a broker, to be changed while it runs, or taken back.
+
+use super::settings::{find, set_by};
+use super::{About, Tab, may};
+use crate::console::amounts::of_setting;
+use crate::console::{Console, Frame, Result, Section, Trouble, Visit, encoded, render};
+use askama::Template;
+use axum::Router;
+use axum::extract::{Form, Path, Query};
+use axum::response::Response;
+use axum::routing::get;
+use serde::Deserialize;
+use std::sync::Arc;
+use tidelog_values::units::plain_number;
+use tidelog_client::{ConfigChange, ConfigExplained, ConfigResource, ConfigSource, Operation};
+
+pub fn routes() -> Router<Arc<Console>> {
+    Router::new().route(
+        "/ui/brokers/{broker}/settings/{setting}",
+        get(ask).post(change),
+    )
+}
+
+#[derive(Template)]
+#[template(path = "broker_setting.html")]
+struct Page {
+    frame: Frame,
+    about: About,
+    setting: ConfigExplained,
+    /// What was typed before, or the present value.
+    value: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Typed {
+    value: Option<String>,
+}
+
+async fn ask(
+    visit: Visit,
+    Path((id, name)): Path<(i32, String)>,
+    Query(typed): Query<Typed>,
+) -> Result<Response> {
+    if !may(&visit, Operation::AlterConfigs) {
+        let reason = "You may not change the settings of brokers.";
+        return Err(Trouble::Refused(reason.to_owned()));
+    }
+    let about = About::of(&visit, id, Tab::Settings).await?;
+    let settings = find(&visit, &about).await?.into_iter();
+    let mut settings = settings.filter(|s| s.entry.name == name && !s.entry.read_only);
+    let setting = settings.next();
+    let setting = setting.ok_or_else(|| Trouble::Missing(format!("changeable setting {name}")))?;
+    let present = || setting.entry.value.clone().unwrap_or_default();
+    let page = Page {
+        frame: visit.frame(Section::Brokers, format!("{name} of broker {id}")),
+        value: typed.value.unwrap_or_else(present),
+        about,
+        setting,
+    };
+    render(&visit, &page)
+}
+
+#[derive(Deserialize)]
+struct Asked {
+    #[serde(default)]
+    value: String,
+    /// `yes`: the broker's own value goes.
+    #[serde(default)]
+    reset: String,
+    /// `yes`: all brokers without a value of their own get it.
+    #[serde(default)]
+    all: String,
+}
+
+async fn change(
+    visit: Visit,
+    Path((id, name)): Path<(i32, String)>,
+    Form(asked): Form<Asked>,
+) -> Result<Response> {
+    let settings = format!("/ui/brokers/{id}/settings");
+    let again = format!(
+        "{settings}/{}?value={}",
+        encoded(&name),
+        encoded(&asked.value)
+    );
+    let typed = asked.value.trim();
+    let change = match plain_number(&name, typed) {
+        _ if asked.reset == "yes" => ConfigChange::Delete(name.clone()),
+        Ok(Some(number)) => ConfigChange::Set(name.clone(), number.to_string()),
+        Ok(None) => ConfigChange::Set(name.clone(), typed.to_owned()),
+        Err(error) => return Ok(visit.not_done(&again, format!("{name} {error}."))),
+    };
+    let (resource, whose) = match asked.all.as_str() {
+        "yes" => (ConfigResource::AllBrokers, "all brokers".to_owned()),
+        _ => (ConfigResource::Broker(id), format!("broker {id}")),
+    };
+    let admin = visit.admin().await?;
+    let changed = admin.alter_configs(&resource, std::slice::from_ref(&change), false);
+    if let Err(error) = changed.await {
+        return Ok(visit.not_done(&again, error.to_string()));
+    }
+    let done = match change {
+        ConfigChange::Set(_, value) if value.is_empty() => format!("{name} of {whose} is empty."),
+        ConfigChange::Set(_, value) => format!("{name} of {whose} is {value}."),
+        ConfigChange::Delete(_) => {
+            format!("{name} of {whose} is what it was without its own value.")
+        }
+    };
+    Ok(visit.done(&settings, done))
+}

@@ -1,0 +1,233 @@
+//! Consumer groups: [`list`] has all of them, [`one`] how far one has come. What can be changed is
+//! the same for queues, as those are groups, too: [`reset`], [`forget`] and [`delete`] say what will
+//! change, and do it.
+
+mod delete;
+mod forget;
+mod list;
+mod one;
+mod reset;
+mod spans;
+
+pub use spans::by_topic;
+
+use crate::console::amounts::{at_least, counted, duration};
+use crate::console::time::Moment;
+use crate::console::{Console, Result, Section, Trouble, Visit, encoded};
+use axum::Router;
+use axum::response::Response;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tidelog_client::{Error, ErrorCode, GroupDescription, GroupMember, Operation, ResourceKind};
+use tidelog_ops::progress::{Progress, total};
+use tidelog_ops::reset::progress;
+use tidelog_ops::{DEAD, Offsets, SHARE};
+
+pub fn routes() -> Router<Arc<Console>> {
+    Router::new()
+        .merge(list::routes())
+        .merge(one::routes())
+        .merge(reset::routes())
+        .merge(forget::routes())
+        .merge(delete::routes())
+}
+
+/// A group or a queue that something is to be done to.
+pub struct Subject {
+    pub description: GroupDescription,
+    /// Where it goes on, of each partition that it has begun with.
+    pub at: Offsets,
+}
+
+impl Subject {
+    /// # Errors
+    /// When there is no such group, or whoever looks may not see it.
+    pub async fn find(visit: &Visit, name: &str) -> Result<Subject> {
+        let admin = visit.admin().await?;
+        let description = describe(visit, name).await?;
+        let at = progress(&admin, name, &description.kind).await?;
+        if description.state == DEAD && at.is_empty() {
+            return Err(missing(name));
+        }
+        Ok(Subject { description, at })
+    }
+
+    pub fn name(&self) -> &str {
+        &self.description.group_id
+    }
+
+    pub fn is_queue(&self) -> bool {
+        self.description.kind == SHARE
+    }
+
+    pub fn word(&self) -> &'static str {
+        if self.is_queue() { "queue" } else { "group" }
+    }
+
+    pub fn section(&self) -> Section {
+        match self.is_queue() {
+            true => Section::Queues,
+            false => Section::Groups,
+        }
+    }
+
+    /// The address of its own page.
+    pub fn home(&self) -> String {
+        format!("/ui/{}s/{}", self.word(), encoded(self.name()))
+    }
+
+    /// Who keeps its offsets from being changed.
+    pub fn in_use(&self) -> Option<String> {
+        let members = &self.description.members;
+        let names: BTreeSet<String> = members.iter().map(name_of).collect();
+        let some: Vec<&str> = names.iter().take(3).map(String::as_str).collect();
+        let more = if names.len() > some.len() {
+            ", …"
+        } else {
+            ""
+        };
+        (!members.is_empty()).then(|| {
+            let count = counted(members.len(), "member");
+            format!("It has {count} ({}{more})", some.join(", "))
+        })
+    }
+
+    /// How many partitions it has begun with, by topic.
+    pub fn topics(&self) -> BTreeMap<&str, usize> {
+        let mut topics = BTreeMap::new();
+        for place in self.at.keys() {
+            *topics.entry(&*place.topic).or_default() += 1;
+        }
+        topics
+    }
+
+    /// Answers a change of this group that came to `done`: leads to `place` with the text, or back
+    /// to the group with the reason why not.
+    pub fn answer(
+        &self,
+        visit: &Visit,
+        done: tidelog_client::Result<()>,
+        (place, text): (&str, String),
+    ) -> Response {
+        match done {
+            Ok(()) => visit.done(place, text),
+            Err(error) => visit.not_done(&self.home(), refusal(&error, self.word())),
+        }
+    }
+}
+
+/// What whoever looks may do to a group: buttons for the rest are not there.
+#[derive(Debug, Clone, Copy)]
+pub struct May {
+    /// Change its offsets.
+    pub read: bool,
+    pub delete: bool,
+    /// Change its settings.
+    pub alter: bool,
+}
+
+impl May {
+    pub fn of(visit: &Visit, group: &str) -> May {
+        let may = |what| visit.may(what, (ResourceKind::Group, group));
+        May {
+            read: may(Operation::Read),
+            delete: may(Operation::Delete),
+            alter: may(Operation::AlterConfigs),
+        }
+    }
+}
+
+/// # Errors
+/// When whoever looks may not see it.
+pub async fn describe(visit: &Visit, name: &str) -> Result<GroupDescription> {
+    let described = visit.admin().await?.describe_group(name).await;
+    described.map_err(|error| match error.code() {
+        Some(ErrorCode::GROUP_AUTHORIZATION_FAILED) => missing(name),
+        _ => error.into(),
+    })
+}
+
+pub fn missing(name: &str) -> Trouble {
+    Trouble::Missing(format!("group {name}"))
+}
+
+/// Why a group was not changed.
+fn refusal(error: &Error, word: &str) -> String {
+    match error.code() {
+        Some(ErrorCode::NON_EMPTY_GROUP | ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC) => {
+            format!("Nothing is changed: the {word} has members. Stop them first.")
+        }
+        Some(ErrorCode::GROUP_ID_NOT_FOUND) => format!("There is no such {word} any more."),
+        _ => format!("Nothing is changed: {error}."),
+    }
+}
+
+/// A member as people know it.
+pub fn name_of(member: &GroupMember) -> String {
+    let name = member.instance_id.as_ref().unwrap_or(&member.client_id);
+    format!("{name} at {}", host_of(member))
+}
+
+/// Kafka's brokers write a slash before it.
+pub fn host_of(member: &GroupMember) -> &str {
+    member.host.trim_start_matches('/')
+}
+
+/// How long ago that was, as exactly as people want to know.
+pub fn since(ms: i64) -> String {
+    let ago = (Moment::now().ms() - ms).max(1_000);
+    let unit = if ago < 60_000 { 1_000 } else { 60_000 };
+    duration(ago / unit * unit)
+}
+
+/// The lag of these partitions as text; none when no partition's lag is known.
+pub fn lag(progress: &[Progress]) -> Option<String> {
+    let is_partial = progress.iter().any(|one| one.lag.is_none());
+    total(progress).map(|sum| at_least(sum, is_partial))
+}
+
+/// How a state is coloured.
+pub fn colour(state: &str) -> &'static str {
+    match state {
+        "Stable" => "good",
+        "Empty" | "" => "",
+        "Dead" => "bad",
+        _ => "warn",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tidelog_client::TopicPartition;
+
+    #[test]
+    fn what_no_broker_tells_is_not_taken_for_nothing() {
+        let one = |partition, lag| Progress {
+            place: TopicPartition::new("t", partition),
+            committed: Some(1),
+            end: None,
+            lag,
+            member: None,
+        };
+        assert_eq!(lag(&[one(0, None), one(1, None)]), None);
+        assert_eq!(
+            lag(&[one(0, Some(0)), one(1, None), one(2, Some(3))]),
+            Some("at least 3".to_owned())
+        );
+        assert_eq!(lag(&[one(0, Some(3))]).as_deref(), Some("3"));
+    }
+
+    #[test]
+    fn a_refusal_says_what_to_do() {
+        let refused = |code| Error::Broker {
+            what: "delete group \"g\"".to_owned(),
+            code,
+            message: None,
+        };
+        let told = refusal(&refused(ErrorCode::NON_EMPTY_GROUP), "queue");
+        assert!(told.ends_with("the queue has members. Stop them first."));
+        let told = refusal(&refused(ErrorCode::GROUP_AUTHORIZATION_FAILED), "group");
+        assert!(told.contains("delete group \"g\""), "{told}");
+    }
+}

@@ -1,0 +1,187 @@
+//! One consumer group: who is in it, and how far it has come in each partition.
+
+use super::spans::{by_topic, spans};
+use super::{May, host_of, lag, missing, name_of, since};
+use crate::console::amounts::{count, counted};
+use crate::console::chart::{Chart, Unit};
+use crate::console::time::Moment;
+use crate::console::{Console, Frame, Result, Section, Visit, encoded, render};
+use askama::Template;
+use axum::Router;
+use axum::extract::{Path, Query};
+use axum::response::{IntoResponse, Redirect, Response};
+use axum::routing::get;
+use futures_util::future::{join, join_all};
+use serde::Deserialize;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::slice;
+use std::sync::Arc;
+use std::time::Duration;
+use tidelog_client::{Admin, GroupDescription, GroupMember, TopicPartition};
+use tidelog_ops::progress::{Bounds, Known, Progress};
+use tidelog_ops::{SHARE, STREAMS};
+use tokio::time::timeout;
+
+const ROWS: usize = 50;
+/// The page does not wait longer for each kind of figures.
+const FIGURES_LIMIT: Duration = Duration::from_secs(2);
+/// Of each partition whose next record is looked at.
+const NEXT_BYTES: usize = 16 << 10;
+
+pub fn routes() -> Router<Arc<Console>> {
+    Router::new().route("/ui/groups/{group}", get(show))
+}
+
+#[derive(Deserialize)]
+struct Which {
+    /// From 1.
+    page: Option<usize>,
+}
+
+struct Row {
+    progress: Progress,
+    /// Who reads it, as people know them.
+    reader: Option<String>,
+    /// When the next record was written.
+    next: Option<Moment>,
+}
+
+impl Row {
+    /// For how long that record has waited.
+    fn age(&self) -> Option<String> {
+        Some(since(self.next?.ms()))
+    }
+}
+
+#[derive(Template)]
+#[template(path = "group.html")]
+struct Page {
+    frame: Frame,
+    group: GroupDescription,
+    may: May,
+    lag: Option<String>,
+    /// The same in the last hour, where the group is one of those furthest behind.
+    lately: Option<Chart>,
+    rows: Vec<Row>,
+    /// Partitions of the group's topics that nobody reads, by topic.
+    unread: BTreeMap<String, String>,
+    found: usize,
+    base: String,
+    page: usize,
+    pages: usize,
+}
+
+impl Page {
+    fn is_streams(&self) -> bool {
+        self.group.kind == STREAMS
+    }
+}
+
+async fn show(
+    visit: Visit,
+    Path(name): Path<String>,
+    Query(which): Query<Which>,
+) -> Result<Response> {
+    let admin = visit.admin().await?;
+    let known = Known::find(&admin, &name).await?;
+    if !known.exists() {
+        return Err(missing(&name));
+    }
+    if known.description.kind == SHARE {
+        let queue = format!("/ui/queues/{}", encoded(&name));
+        return Ok(Redirect::to(&queue).into_response());
+    }
+    let bounds = timeout(FIGURES_LIMIT, Bounds::find(&admin, slice::from_ref(&known))).await;
+    let bounds = bounds.map_or_else(|_| Bounds::default(), Result::unwrap_or_default);
+    let all = known.progress(&bounds);
+    let lag = lag(&all);
+    let unread = unread(&admin, &known.description, &all).await;
+    let found = all.len();
+    let pages = found.div_ceil(ROWS).max(1);
+    let page = which.page.unwrap_or(1).clamp(1, pages);
+    let shown = all.into_iter().skip((page - 1) * ROWS).take(ROWS);
+    let lately = visit.console.house.group_lag(&visit.person, &name);
+    let (rows, lately) = join(rows(&admin, &known.description, shown.collect()), lately).await;
+    let page = Page {
+        frame: visit.frame(Section::Groups, &name),
+        may: May::of(&visit, &name),
+        rows,
+        lately: lately.map(|lag| Chart::new("Lag", Unit::Count, &lag)),
+        group: known.description,
+        lag,
+        unread,
+        found,
+        base: format!("/ui/groups/{}?", encoded(&name)),
+        page,
+        pages,
+    };
+    render(&visit, &page)
+}
+
+async fn rows(admin: &Admin, group: &GroupDescription, shown: Vec<Progress>) -> Vec<Row> {
+    let next = timeout(FIGURES_LIMIT, next_written(admin, &shown)).await;
+    let next = next.unwrap_or_default();
+    let members = group.members.iter().flat_map(|member| {
+        let places = member.partitions.iter();
+        places.map(move |place| (place, member))
+    });
+    let members: HashMap<&TopicPartition, &GroupMember> = members.collect();
+    let rows = shown.into_iter().map(|progress| Row {
+        reader: members.get(&progress.place).map(|member| name_of(member)),
+        next: next.get(&progress.place).copied(),
+        progress,
+    });
+    rows.collect()
+}
+
+/// When the next record of each partition was written in which some wait.
+async fn next_written(admin: &Admin, shown: &[Progress]) -> HashMap<TopicPartition, Moment> {
+    let mut topics: BTreeMap<&str, Vec<(i32, i64)>> = BTreeMap::new();
+    for one in shown.iter().filter(|one| one.lag > Some(0)) {
+        let from = one.committed.unwrap_or(0);
+        let places = topics.entry(&one.place.topic).or_default();
+        places.push((one.place.partition, from));
+    }
+    let asked = topics
+        .iter()
+        .map(|(topic, from)| admin.read(topic, from, NEXT_BYTES));
+    let read = join_all(asked).await;
+    let mut written = HashMap::new();
+    for ((topic, from), read) in topics.iter().zip(read) {
+        let from: HashMap<i32, i64> = from.iter().copied().collect();
+        for (partition, excerpt) in read.unwrap_or_default() {
+            let batches = excerpt.into_iter().flat_map(|excerpt| excerpt.batches);
+            let mut records = batches.flat_map(|batch| batch.records);
+            let next = records.find(|record| Some(&record.offset) >= from.get(&partition));
+            if let Some(next) = next.filter(|next| next.timestamp_ms >= 0) {
+                let place = TopicPartition::new(*topic, partition);
+                written.insert(place, Moment::of_ms(next.timestamp_ms));
+            }
+        }
+    }
+    written
+}
+
+/// Partitions of the group's topics that no member reads, while it has some.
+async fn unread(
+    admin: &Admin,
+    group: &GroupDescription,
+    all: &[Progress],
+) -> BTreeMap<String, String> {
+    if group.members.is_empty() {
+        return BTreeMap::new();
+    }
+    let names: BTreeSet<&str> = all.iter().map(|one| &*one.place.topic).collect();
+    let names: Vec<String> = names.into_iter().map(str::to_owned).collect();
+    let topics = admin.existing_topics(&names).await.unwrap_or_default();
+    let read = all.iter().filter(|one| one.member.is_some());
+    let read: BTreeSet<(&str, i32)> = read
+        .map(|one| (&*one.place.topic, one.place.partition))
+        .collect();
+    let unread = topics.iter().map(|topic| {
+        let partitions = topic.partitions.iter().map(|partition| partition.index);
+        let left = partitions.filter(|index| !read.contains(&(&topic.name, *index)));
+        (topic.name.clone(), spans(left))
+    });
+    unread.filter(|(_, left)| !left.is_empty()).collect()
+}

@@ -1,0 +1,135 @@
+//! Where a group is to go on, as the form of its page says it.
+
+use std::collections::BTreeSet;
+use tidelog_client::StartPosition;
+use tidelog_ops::position::{Position, position};
+
+/// What was filled in. Nothing of it is lost when some of it is wrong.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Wish {
+    /// None: all.
+    pub topics: BTreeSet<String>,
+    /// The kind of place that was chosen; empty at first.
+    pub to: String,
+    pub time: String,
+    pub by: String,
+    pub offset: String,
+    pub group: String,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum To {
+    At(Position),
+    /// Where that group is.
+    Group(String),
+}
+
+impl Wish {
+    pub fn read(given: &[(String, String)]) -> Wish {
+        let mut wish = Wish::default();
+        for (field, value) in given {
+            let value = value.trim().to_owned();
+            match &**field {
+                "topic" => drop(wish.topics.insert(value)),
+                "to" => wish.to = value,
+                "time" => wish.time = value,
+                "by" => wish.by = value,
+                "offset" => wish.offset = value,
+                "group" => wish.group = value,
+                _ => {}
+            }
+        }
+        wish
+    }
+
+    pub fn has(&self, topic: &str) -> bool {
+        self.topics.contains(topic)
+    }
+
+    /// None as long as nothing is chosen.
+    ///
+    /// # Errors
+    /// What is to be written instead.
+    pub fn to(&self) -> Result<Option<To>, String> {
+        let to = match &*self.to {
+            "" => return Ok(None),
+            "earliest" => Position::At(StartPosition::Earliest),
+            "latest" => Position::At(StartPosition::Latest),
+            "time" => time(&self.time)?,
+            "by" => by(&self.by)?,
+            "offset" => match self.offset.parse() {
+                Ok(offset @ 0..) => Position::At(StartPosition::Offset(offset)),
+                _ => return Err("An offset is a number from 0 on.".to_owned()),
+            },
+            "group" if self.group.is_empty() => {
+                return Err("Write the name of the other group.".to_owned());
+            }
+            "group" => return Ok(Some(To::Group(self.group.clone()))),
+            _ => return Err("Choose where the group is to go on.".to_owned()),
+        };
+        Ok(Some(To::At(to)))
+    }
+}
+
+fn time(text: &str) -> Result<Position, String> {
+    let place = position(text).ok();
+    let is_time = |place: &Position| {
+        matches!(
+            place,
+            Position::Ago(_) | Position::At(StartPosition::Timestamp(_))
+        )
+    };
+    let wrong = "Write a time such as 2026-12-20 13:30, which is in UTC, or a time ago such as 2h.";
+    place.filter(is_time).ok_or_else(|| wrong.to_owned())
+}
+
+fn by(text: &str) -> Result<Position, String> {
+    match text.parse::<i64>() {
+        Ok(count @ 1..) => Ok(Position::Forward(count)),
+        Ok(count @ ..=-1) if count > i64::MIN => Ok(Position::Back(-count)),
+        _ => Err("Write how many records, such as -100 to read the last 100 again.".to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn to(fields: &[(&str, &str)]) -> Result<Option<To>, String> {
+        let fields = fields
+            .iter()
+            .map(|(f, v)| ((*f).to_owned(), (*v).to_owned()));
+        Wish::read(&fields.collect::<Vec<_>>()).to()
+    }
+
+    #[test]
+    fn each_choice_has_its_own_field() {
+        let at = |position| Ok(Some(To::At(position)));
+        assert_eq!(to(&[("topic", "a")]), Ok(None));
+        let both = [("to", "by"), ("by", " -100 "), ("offset", "7")];
+        assert_eq!(to(&both), at(Position::Back(100)));
+        assert_eq!(to(&[("to", "by"), ("by", "+5")]), at(Position::Forward(5)));
+        let offset = Position::At(StartPosition::Offset(7));
+        assert_eq!(to(&[("to", "offset"), ("offset", "7")]), at(offset));
+        let two_hours = at(Position::Ago(7_200_000));
+        assert_eq!(to(&[("to", "time"), ("time", "2h")]), two_hours);
+        let other = Ok(Some(To::Group("b".to_owned())));
+        assert_eq!(to(&[("to", "group"), ("group", "b")]), other);
+    }
+
+    #[test]
+    fn what_makes_no_sense_is_explained() {
+        for (choice, value) in [
+            ("time", "17"),
+            ("time", "soon"),
+            ("by", "0"),
+            ("by", "all"),
+            ("offset", "-1"),
+            ("group", " "),
+            ("moon", ""),
+        ] {
+            let told = to(&[("to", choice), (choice, value)]).unwrap_err();
+            assert!(told.ends_with('.'), "{choice} {value}: {told}");
+        }
+    }
+}

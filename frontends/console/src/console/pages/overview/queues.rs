@@ -1,0 +1,78 @@
+//! The queues that have unfinished records.
+
+use super::trouble::{Trouble, Weight};
+use crate::console::amounts::counted;
+use crate::console::{Visit, encoded};
+use std::cmp::Reverse;
+use std::time::Duration;
+use tidelog_ops::queue::{Known, known};
+use tidelog_ops::{SHARE, listing};
+use tokio::time::timeout;
+
+/// The overview must load during an outage, too.
+const TIME_LIMIT: Duration = Duration::from_secs(1);
+/// Queues whose depth is requested.
+const QUEUES_MAX: usize = 200;
+
+#[derive(Default)]
+pub struct Backlogs {
+    /// The deepest first.
+    pub queues: Vec<Known>,
+    /// Whether every queue has reported.
+    pub is_complete: bool,
+}
+
+impl Backlogs {
+    pub async fn find(visit: &Visit) -> Backlogs {
+        let found = timeout(TIME_LIMIT, Backlogs::request(visit)).await;
+        found.ok().flatten().unwrap_or_default()
+    }
+
+    async fn request(visit: &Visit) -> Option<Backlogs> {
+        let admin = visit.admin().await.ok()?;
+        let (groups, gap) = listing::groups(&admin).await.ok()?;
+        let queues = groups.into_iter().filter(|group| group.kind == SHARE);
+        let mut names: Vec<String> = queues.map(|group| group.group_id).collect();
+        let mut is_complete = gap.is_none() && names.len() <= QUEUES_MAX;
+        names.truncate(QUEUES_MAX);
+        let mut queues = Vec::new();
+        for (_, queue) in known(&admin, &names).await {
+            is_complete &= queue.as_ref().is_ok_and(|queue| queue.silent.is_empty());
+            queues.extend(queue.ok().filter(|queue| queue.depth() > Some(0)));
+        }
+        queues.sort_by_key(|queue| Reverse(queue.depth()));
+        Some(Backlogs {
+            queues,
+            is_complete,
+        })
+    }
+
+    /// One warning for all queues that have waiting records and no workers.
+    pub fn unattended(&self) -> Option<Trouble> {
+        let queues = self.queues.iter();
+        let queues = queues.filter(|q| q.description.members.is_empty() && q.waiting() > Some(0));
+        let queues: Vec<&Known> = queues.collect();
+        let waiting: i64 = queues.iter().filter_map(|queue| queue.waiting()).sum();
+        let waiting = counted(waiting, "waiting record");
+        let name = &queues.first()?.description.group_id;
+        let (text, place) = match queues.len() {
+            1 => (
+                format!("Queue {name} has {waiting} and no workers"),
+                (
+                    format!("/ui/queues/{}", encoded(name)),
+                    "Show queue".to_owned(),
+                ),
+            ),
+            count => (
+                format!("{count} queues have {waiting} and no workers"),
+                ("/ui/queues".to_owned(), "Show queues".to_owned()),
+            ),
+        };
+        Some(Trouble {
+            weight: Weight::Warning,
+            text,
+            remedy: "",
+            place: Some(place),
+        })
+    }
+}

@@ -1,0 +1,285 @@
+//! A new topic.
+
+use super::{address, said};
+use crate::console::amounts::counted;
+use crate::console::{Console, Frame, Notice, Result, Section, Visit, render};
+use crate::house::CLUSTER;
+use askama::Template;
+use axum::Router;
+use axum::extract::Form;
+use axum::response::Response;
+use axum::routing::get;
+use serde::Deserialize;
+use std::str::FromStr;
+use std::sync::Arc;
+use tidelog_values::units::{duration_ms, plain_number, size_bytes};
+use tidelog_client::{ConfigResource, NewTopic, Operation, ResourceKind};
+
+pub fn routes() -> Router<Arc<Console>> {
+    // Below `/ui/topics/` every name is a topic's.
+    Router::new().route("/ui/new/topic", get(ask).post(create))
+}
+
+/// Whether whoever looks may create topics, at least of some names.
+pub fn may_create(visit: &Visit) -> bool {
+    let may = |kind, name| visit.may(Operation::Create, (kind, name));
+    may(ResourceKind::Cluster, CLUSTER) || may(ResourceKind::Topic, "")
+}
+
+/// What was typed. What is empty is left to the cluster.
+#[derive(Debug, Default, Clone, Deserialize)]
+#[serde(default)]
+struct Typed {
+    name: String,
+    partitions: String,
+    replicas: String,
+    /// Value of `cleanup.policy`.
+    cleanup: String,
+    /// How long records stay.
+    time: String,
+    /// How large a partition may become.
+    size: String,
+    /// Other settings, `name=value` in each line.
+    settings: String,
+}
+
+/// Choices for `cleanup.policy`, with what they do.
+const CLEANUPS: [(&str, &str); 5] = [
+    ("", "as the cluster has it"),
+    ("delete", "are deleted"),
+    ("compact", "stay while they are the latest of their key"),
+    (
+        "compact,delete",
+        "both: the latest of each key stays, and goes when it is old",
+    ),
+    ("none", "stay for ever"),
+];
+
+#[derive(Template)]
+#[template(path = "topic_new.html")]
+struct Page {
+    frame: Frame,
+    typed: Typed,
+    defaults: Defaults,
+}
+
+/// What a topic gets that says nothing of it, as a field shows it.
+struct Defaults {
+    partitions: String,
+    replicas: String,
+}
+
+impl Defaults {
+    /// Who may not see the brokers' settings is told no numbers.
+    async fn find(visit: &Visit) -> Defaults {
+        let found = async {
+            let admin = visit.admin().await.ok()?;
+            let broker = admin.describe_cluster().await.ok()?.brokers.first()?.id;
+            admin
+                .describe_configs(&ConfigResource::Broker(broker))
+                .await
+                .ok()
+        };
+        let may_see = visit.may(Operation::DescribeConfigs, (ResourceKind::Cluster, CLUSTER));
+        let settings = if may_see { found.await } else { None };
+        let value = |name: &str| {
+            let mut settings = settings.iter().flatten();
+            let value = settings
+                .find(|setting| setting.name == name)?
+                .value
+                .as_ref()?;
+            Some(format!("{value}, as the cluster has it"))
+        };
+        let shown = |name| value(name).unwrap_or_else(|| "as the cluster has it".to_owned());
+        Defaults {
+            partitions: shown("num.partitions"),
+            replicas: shown("default.replication.factor"),
+        }
+    }
+}
+
+async fn ask(visit: Visit) -> Result<Response> {
+    page(&visit, Typed::default(), None).await
+}
+
+async fn page(visit: &Visit, typed: Typed, refusal: Option<String>) -> Result<Response> {
+    let mut frame = visit.frame(Section::Topics, "New topic");
+    if let Some(text) = refusal {
+        frame.notice = Some(Notice {
+            is_good: false,
+            text,
+        });
+    }
+    let defaults = Defaults::find(visit).await;
+    let page = Page {
+        frame,
+        typed,
+        defaults,
+    };
+    render(visit, &page)
+}
+
+async fn create(visit: Visit, Form(typed): Form<Typed>) -> Result<Response> {
+    let topic = match typed.read() {
+        Ok(topic) => topic,
+        Err(refusal) => return page(&visit, typed, Some(refusal)).await,
+    };
+    let admin = visit.admin().await?;
+    // A creation whose answer is lost may be asked for twice: what is wrong is found out before.
+    for only_check in [true, false] {
+        if let Err(error) = admin.create_topic(&topic, only_check).await {
+            return page(&visit, typed, Some(said(&error))).await;
+        }
+    }
+    let name = &topic.name;
+    let there = admin.describe_topic(name).await;
+    let with = there.map_or_else(
+        |_| String::new(),
+        |there| {
+            let partitions = there.partitions.len();
+            format!(" with {}", counted(partitions, "partition"))
+        },
+    );
+    Ok(visit.done(&address(name), format!("Topic {name} was created{with}.")))
+}
+
+impl Typed {
+    /// The topic that is meant.
+    ///
+    /// # Errors
+    /// What is wrong, in words.
+    fn read(&self) -> Result<NewTopic, String> {
+        let name = self.name.trim().to_owned();
+        if name.is_empty() {
+            return Err("A topic needs a name.".to_owned());
+        }
+        let mut configs = Vec::new();
+        let mut set = |name: &str, value: String| match configs.iter().any(|(n, _)| n == name) {
+            true => Err(format!("{name} is given twice.")),
+            false => {
+                configs.push((name.to_owned(), value));
+                Ok(())
+            }
+        };
+        if !self.cleanup.is_empty() {
+            // An empty policy is one, too: records stay for ever.
+            let policy = self.cleanup.trim_start_matches("none");
+            set("cleanup.policy", policy.to_owned())?;
+        }
+        let amounts = [
+            (
+                "retention.ms",
+                &self.time,
+                duration_ms(&self.time),
+                "Keep them for",
+            ),
+            (
+                "retention.bytes",
+                &self.size,
+                size_bytes(&self.size),
+                "Size of a partition",
+            ),
+        ];
+        for (setting, typed, read, field) in amounts {
+            match (typed.trim(), read) {
+                ("", _) => {}
+                ("-1", _) => set(setting, "-1".to_owned())?,
+                (_, Ok(amount)) => set(setting, amount.to_string())?,
+                (_, Err(error)) => return Err(format!("“{field}” {error}, or -1 for no limit.")),
+            }
+        }
+        let lines = self.settings.lines().map(str::trim);
+        for line in lines.filter(|line| !line.is_empty()) {
+            let setting = line.split_once('=');
+            let (name, value) = setting
+                .ok_or_else(|| format!("“{line}” is no setting: write NAME=VALUE in each line."))?;
+            let (name, value) = (name.trim(), value.trim());
+            let number = plain_number(name, value).map_err(|error| format!("{name} {error}."))?;
+            set(
+                name,
+                number.map_or_else(|| value.to_owned(), |number| number.to_string()),
+            )?;
+        }
+        Ok(NewTopic {
+            name,
+            partitions: number(&self.partitions, "Partitions")?,
+            replication_factor: number(&self.replicas, "Replicas")?,
+            configs,
+            ..NewTopic::default()
+        })
+    }
+}
+
+/// None for nothing.
+fn number<T: FromStr + PartialOrd + Default>(
+    typed: &str,
+    field: &str,
+) -> Result<Option<T>, String> {
+    let typed = typed.trim();
+    if typed.is_empty() {
+        return Ok(None);
+    }
+    let number = typed.parse().ok().filter(|number| *number > T::default());
+    let number = number.ok_or_else(|| format!("“{field}” must be a number, 1 or more."))?;
+    Ok(Some(number))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn typed(change: impl FnOnce(&mut Typed)) -> Result<NewTopic, String> {
+        let mut typed = Typed {
+            name: " orders ".to_owned(),
+            ..Typed::default()
+        };
+        change(&mut typed);
+        typed.read()
+    }
+
+    #[test]
+    fn what_is_left_empty_is_left_to_the_cluster() {
+        let topic = typed(|_| {}).unwrap();
+        assert_eq!(topic.name, "orders");
+        assert_eq!((topic.partitions, topic.replication_factor), (None, None));
+        assert!(topic.configs.is_empty());
+    }
+
+    #[test]
+    fn amounts_are_read_as_people_write_them() {
+        let topic = typed(|typed| {
+            typed.partitions = "6".to_owned();
+            typed.time = "7d".to_owned();
+            typed.size = "-1".to_owned();
+            typed.cleanup = "none".to_owned();
+            typed.settings = "\n segment.bytes = 1GiB\r\nmin.insync.replicas=2\n".to_owned();
+        });
+        let topic = topic.unwrap();
+        assert_eq!(topic.partitions, Some(6));
+        let expected = [
+            ("cleanup.policy", ""),
+            ("retention.ms", "604800000"),
+            ("retention.bytes", "-1"),
+            ("segment.bytes", "1073741824"),
+            ("min.insync.replicas", "2"),
+        ];
+        let expected = expected.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        assert_eq!(topic.configs, expected);
+    }
+
+    #[test]
+    fn what_is_wrong_is_told_by_its_field() {
+        let refused = |change: fn(&mut Typed)| typed(change).unwrap_err();
+        assert!(refused(|t| t.name = " ".into()).contains("name"));
+        assert!(refused(|t| t.partitions = "0".into()).contains("Partitions"));
+        assert!(refused(|t| t.replicas = "three".into()).contains("Replicas"));
+        assert!(refused(|t| t.time = "7".into()).contains("Keep them for"));
+        assert!(refused(|t| t.settings = "compact".into()).contains("“compact”"));
+        assert!(refused(|t| t.settings = "segment.ms=soon".into()).contains("segment.ms"));
+        let twice = refused(|t| {
+            t.time = "7d".into();
+            t.settings = "retention.ms=1d".into();
+        });
+        assert!(twice.contains("twice"), "{twice}");
+    }
+}

@@ -1,0 +1,209 @@
+//! How long records stay: what three settings mean together, and what a change of them deletes.
+
+use super::About;
+use super::held::records;
+use crate::console::amounts::{count, counted, duration, size};
+use crate::console::{Result, Visit};
+use tidelog_values::date_time::now_ms;
+use tidelog_client::StartPosition;
+
+const POLICY: &str = "cleanup.policy";
+const TIME: &str = "retention.ms";
+const SIZE: &str = "retention.bytes";
+
+/// `cleanup.policy`, `retention.ms` and `retention.bytes` of a topic.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Keeping {
+    deletes: bool,
+    compacts: bool,
+    ms: Option<i64>,
+    bytes: Option<i64>,
+}
+
+impl Keeping {
+    /// By the settings' names.
+    pub fn of<'a>(value: impl Fn(&str) -> Option<&'a str>) -> Keeping {
+        let policies = || value(POLICY).unwrap_or_default().split(',').map(str::trim);
+        let limit = |name| {
+            let limit = value(name)?.trim().parse::<i64>().ok()?;
+            Some(limit).filter(|&limit| (0..i64::MAX).contains(&limit))
+        };
+        Keeping {
+            deletes: policies().any(|policy| policy == "delete"),
+            compacts: policies().any(|policy| policy == "compact"),
+            ms: limit(TIME),
+            bytes: limit(SIZE),
+        }
+    }
+
+    /// Whether a setting is one of the three.
+    pub fn is_about(setting: &str) -> bool {
+        [POLICY, TIME, SIZE].contains(&setting)
+    }
+
+    /// What becomes of the topic's records.
+    pub fn in_words(&self) -> String {
+        let compacted = "Of records with the same key only the latest stays, and records without a \
+                         key are refused.";
+        let deleted = match (self.deletes, self.ms, self.bytes) {
+            (false, ..) | (_, None, None) => None,
+            (_, Some(ms), None) => Some(format!("{} after they were written", duration(ms))),
+            (_, None, Some(bytes)) => Some(format!(
+                "when their partition is larger than {}, the oldest first",
+                size(bytes)
+            )),
+            (_, Some(ms), Some(bytes)) => Some(format!(
+                "{} after they were written, or earlier when their partition is larger than {}",
+                duration(ms),
+                size(bytes)
+            )),
+        };
+        match (self.compacts, deleted) {
+            (false, None) => "Records are kept for ever.".to_owned(),
+            (false, Some(when)) => format!("Records are deleted {when}."),
+            (true, None) => compacted.to_owned(),
+            (true, Some(when)) => format!("{compacted} All are deleted {when}."),
+        }
+    }
+
+    /// What records these rules delete that `before` has kept, in words. None where there are none.
+    ///
+    /// # Errors
+    /// When the topic's leaders do not say.
+    pub async fn losses(
+        &self,
+        before: &Keeping,
+        visit: &Visit,
+        topic: &About,
+    ) -> Result<Option<String>> {
+        let sooner = self
+            .time()
+            .filter(|&ms| before.time().is_none_or(|old| ms < old));
+        let smaller = self
+            .size()
+            .filter(|&bytes| before.size().is_none_or(|old| bytes < old));
+        let begins_to_compact = self.compacts && !before.compacts;
+        let mut losses = Vec::new();
+        if let Some(ms) = sooner {
+            losses.extend(too_old(visit, topic, ms).await?);
+        }
+        losses.extend(smaller.and_then(|bytes| too_large(topic, bytes)));
+        let held: i64 = topic.contents.values().map(records).sum();
+        if begins_to_compact && held > 0 {
+            let number = count(held);
+            losses.push(format!(
+                "of the {number} records those will be deleted whose key has a later one"
+            ));
+        }
+        let untold = topic.untold();
+        if untold > 0 && (sooner.is_some() || smaller.is_some() || begins_to_compact) {
+            let partitions = counted(untold, "partition");
+            losses.push(format!(
+                "records may go from {partitions} whose leaders do not say just now what is there"
+            ));
+        }
+        Ok((!losses.is_empty()).then(|| losses.join("; ")))
+    }
+
+    fn time(&self) -> Option<i64> {
+        self.ms.filter(|_| self.deletes)
+    }
+
+    fn size(&self) -> Option<i64> {
+        self.bytes.filter(|_| self.deletes)
+    }
+}
+
+/// Records that are older than that, in words.
+async fn too_old(visit: &Visit, topic: &About, ms: i64) -> Result<Option<String>> {
+    let time = StartPosition::Timestamp((now_ms() - ms).max(0));
+    let places = topic.contents.keys();
+    let places = places.map(|place| (topic.name().to_owned(), place.partition, time));
+    let places: Vec<_> = places.collect();
+    let kept = visit.admin().await?.offsets(places).await?.into_iter();
+    let older = kept.filter_map(|(_, partition, first)| {
+        let held = topic.contents_of(partition)?;
+        Some((first.min(held.end_offset) - held.start_offset).max(0))
+    });
+    let older: i64 = older.sum();
+    let age = duration(ms);
+    let told = || {
+        format!(
+            "{} older than {age} will be deleted",
+            counted(older, "record")
+        )
+    };
+    Ok((older > 0).then(told))
+}
+
+/// Partitions that are larger than that, in words.
+fn too_large(topic: &About, bytes: i64) -> Option<String> {
+    let sizes = || topic.contents.values().map(|held| held.bytes);
+    let limit = size(bytes);
+    if sizes().any(|size| size.is_none()) {
+        return Some(format!(
+            "the oldest records of partitions larger than {limit} will be deleted, if there are any"
+        ));
+    }
+    let larger = sizes().flatten().filter(|&size| size > bytes).count();
+    let partitions = counted(larger, "partition");
+    let told = || format!("the oldest records of {partitions} larger than {limit} will be deleted");
+    (larger > 0).then(told)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn words(policy: &str, ms: &str, bytes: &str) -> String {
+        let value = |name: &str| match name {
+            POLICY => Some(policy),
+            TIME => Some(ms),
+            SIZE => Some(bytes),
+            _ => None,
+        };
+        Keeping::of(value).in_words()
+    }
+
+    #[test]
+    fn what_becomes_of_records_is_one_sentence_or_two() {
+        for (policy, ms, bytes, expected) in [
+            (
+                "delete",
+                "604800000",
+                "-1",
+                "deleted 7 days after they were written.",
+            ),
+            ("delete", "-1", "-1", "kept for ever"),
+            ("", "604800000", "1073741824", "kept for ever"),
+            (
+                "delete",
+                "-1",
+                "1073741824",
+                "larger than 1 GiB, the oldest first",
+            ),
+            (
+                "delete",
+                "3600000",
+                "1048576",
+                "1 hour after they were written, or earlier",
+            ),
+            (
+                "compact",
+                "604800000",
+                "-1",
+                "records without a key are refused.",
+            ),
+            (
+                "compact,delete",
+                "86400000",
+                "-1",
+                "All are deleted 1 day after",
+            ),
+        ] {
+            let said = words(policy, ms, bytes);
+            assert!(said.contains(expected), "{policy} {ms} {bytes}: {said}");
+        }
+        assert!(!words("compact", "604800000", "-1").contains("7 days"));
+    }
+}

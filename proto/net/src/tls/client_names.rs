@@ -1,0 +1,112 @@
+//! Whom a client's certificate names, and whether somebody of that name is let in.
+
+use tidelog_keystore::Certificate;
+use tidelog_keystore::name;
+use std::cell::RefCell;
+use std::fmt;
+use std::sync::Arc;
+use tokio_rustls::rustls::client::danger::HandshakeSignatureValid;
+use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
+use tokio_rustls::rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use tokio_rustls::rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme,
+};
+
+/// Says whether a client of this name is let in.
+pub type Admits = dyn Fn(&str) -> bool + Send + Sync;
+
+tokio::task_local! {
+    /// What is known of the certificate that the client of this handshake has shown. When it is
+    /// refused, nothing else tells whose it was.
+    static SHOWN: RefCell<Option<String>>;
+}
+
+/// Runs a handshake. Returns what it does, and whose certificate was shown in it.
+pub async fn noting<T>(handshake: impl Future<Output = T>) -> (T, Option<String>) {
+    let noted = async {
+        let done = handshake.await;
+        (done, SHOWN.with(RefCell::take))
+    };
+    SHOWN.scope(RefCell::default(), noted).await
+}
+
+/// The name in a certificate.
+pub fn of(certificate: &CertificateDer<'_>) -> Option<String> {
+    name::text(Certificate::read(certificate)?.subject)
+}
+
+/// Checks certificates as another does, and then their names.
+pub struct NameCheck {
+    pub certificates: Arc<dyn ClientCertVerifier>,
+    pub admits: Arc<Admits>,
+}
+
+impl fmt::Debug for NameCheck {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "NameCheck({:?})", self.certificates)
+    }
+}
+
+impl ClientCertVerifier for NameCheck {
+    fn offer_client_auth(&self) -> bool {
+        self.certificates.offer_client_auth()
+    }
+
+    fn client_auth_mandatory(&self) -> bool {
+        self.certificates.client_auth_mandatory()
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        self.certificates.root_hint_subjects()
+    }
+
+    fn verify_client_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        let name = of(end_entity);
+        let version = Certificate::read(end_entity).map_or(0, |c| c.version);
+        let _ = SHOWN.try_with(|shown| {
+            let name = name.as_deref().unwrap_or("a name that cannot be read");
+            let hint = match version {
+                1 => ", in version 1 of X.509, which is refused: make it anew with extensions",
+                _ => "",
+            };
+            shown.replace(Some(format!("{name}{hint}")))
+        });
+        let certificates = &self.certificates;
+        let verified = certificates.verify_client_cert(end_entity, intermediates, now)?;
+        let name = name.ok_or(CertificateError::BadEncoding)?;
+        if (self.admits)(&name) {
+            Ok(verified)
+        } else {
+            Err(CertificateError::ApplicationVerificationFailure.into())
+        }
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        let certificates = &self.certificates;
+        certificates.verify_tls12_signature(message, certificate, signed)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        let certificates = &self.certificates;
+        certificates.verify_tls13_signature(message, certificate, signed)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.certificates.supported_verify_schemes()
+    }
+}

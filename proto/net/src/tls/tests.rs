@@ -1,0 +1,517 @@
+use super::*;
+use crate::{Network, Stream};
+use std::fs;
+use std::io;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::sync::Arc;
+use std::time::Duration;
+use crate::pieces::tests::TestBuffer;
+use tidelog_test_certificates::rcgen::IsCa;
+use tidelog_test_certificates::{Authority, Certified};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::crypto::ring;
+use tokio_rustls::rustls::pki_types::pem::PemObject;
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use tokio_rustls::rustls::version::{TLS12, TLS13};
+use tokio_rustls::rustls::{ClientConfig, RootCertStore, SupportedProtocolVersion};
+
+/// In seconds since 1970.
+const NEW_YEAR_2080: i64 = 3_471_292_800;
+const NO_PASSWORDS: Passwords<'_> = Passwords {
+    store: "",
+    key: None,
+};
+
+fn authority(name: &str) -> Authority {
+    Authority::new(name).expect("an authority")
+}
+
+fn pem(text: &str) -> Store {
+    Store::read(StoreKind::Pem, text.as_bytes(), NO_PASSWORDS).expect("PEM")
+}
+
+fn openssl(folder: &Path, arguments: &str) {
+    let run = Command::new("openssl")
+        .args(arguments.split(' '))
+        .current_dir(folder)
+        .output()
+        .expect("openssl is installed");
+    assert!(run.status.success(), "{arguments}: {run:?}");
+}
+
+/// Of some the bytes that come out end as if they were right.
+#[test]
+fn every_wrong_password_is_told_as_such() {
+    let certified = authority("CA").certify("broker").expect("a certificate");
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = |name: &str| folder.path().join(name);
+    fs::write(path("all.pem"), certified.keystore()).expect("written");
+    let quick = "-v2 aes-128-cbc -iter 1";
+    let arguments = format!("pkcs8 -topk8 -in all.pem -passout pass:right -out key.pem {quick}");
+    openssl(folder.path(), &arguments);
+    let bytes = fs::read(path("key.pem")).expect("read");
+    for number in 0..2000 {
+        let passwords = Passwords {
+            store: &format!("wrong-{number}"),
+            key: None,
+        };
+        let refused = Store::read(StoreKind::Pem, &bytes, passwords).expect_err("refused");
+        assert!(refused.contains("password is wrong"), "{refused}");
+    }
+}
+
+/// In every way in which OpenSSL writes them, the oldest included.
+#[test]
+fn keystores_are_read_with_their_passwords_only() {
+    let authority = authority("CA");
+    let broker = authority.certify("broker").expect("a certificate");
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = |name: &str| folder.path().join(name);
+    fs::write(path("all.pem"), broker.keystore() + &authority.pem()).expect("written");
+    let expected = pem(&(broker.keystore() + &authority.pem()));
+    let export = "pkcs12 -export -in all.pem -passout pass:sécret -out";
+    let old = "-keypbe PBE-SHA1-3DES -macalg sha1 -certpbe";
+    let topk8 = "pkcs8 -topk8 -in all.pem -passout pass:sécret -out";
+    for (arguments, kind) in [
+        (format!("{export} new.p12"), StoreKind::Java),
+        (
+            format!("{export} 3des.p12 {old} PBE-SHA1-3DES"),
+            StoreKind::Java,
+        ),
+        (
+            format!("{export} plain.p12 -certpbe NONE -keypbe AES-128-CBC"),
+            StoreKind::Java,
+        ),
+        (format!("{topk8} new.pem -v2 aes-192-cbc"), StoreKind::Pem),
+        (format!("{topk8} old.pem -v1 PBE-SHA1-3DES"), StoreKind::Pem),
+    ] {
+        openssl(folder.path(), &arguments);
+        let file = arguments.split(' ').find(|word| {
+            let ends = |ending| word.ends_with(ending);
+            *word != "all.pem" && (ends(".p12") || ends(".pem"))
+        });
+        let bytes = fs::read(path(file.expect("a file"))).expect("read");
+        let read = |password| {
+            let passwords = Passwords {
+                store: password,
+                key: None,
+            };
+            Store::read(kind, &bytes, passwords)
+        };
+        let store = read("sécret").expect(&arguments);
+        assert_eq!(store.keys, expected.keys, "{arguments}");
+        if kind == StoreKind::Java {
+            assert_eq!(store.certificates, expected.certificates, "{arguments}");
+            Identity::of(&store).expect(&arguments);
+            let passwords = Passwords {
+                store: "sécret",
+                key: Some("another"),
+            };
+            let refused = Store::read(kind, &bytes, passwords).expect_err(&arguments);
+            assert!(refused.contains("private key: the password"), "{refused}");
+        }
+        let refused = read("secret").map(drop).expect_err(&arguments);
+        assert!(
+            refused.contains("password is wrong"),
+            "{arguments}: {refused}"
+        );
+        let refused = read("").map(drop).expect_err(&arguments);
+        assert!(refused.contains("password"), "{arguments}: {refused}");
+        for length in 0..bytes.len() {
+            let passwords = Passwords {
+                store: "sécret",
+                key: None,
+            };
+            // Whatever it is, nothing panics.
+            let _ = Store::read(kind, &bytes[..length], passwords);
+        }
+    }
+}
+
+#[test]
+fn a_certificate_and_its_key_are_found_among_others() {
+    let (root, other) = (authority("CA"), authority("Other"));
+    let broker = root.certify("broker").expect("a certificate");
+    let stranger = other.certify("stranger").expect("a certificate");
+    let text = [
+        &stranger.certificate,
+        &root.pem(),
+        &broker.key,
+        &broker.certificate,
+    ];
+    let identity = Identity::of(&pem(&text.map(String::as_str).concat())).expect("an identity");
+    let shown: Vec<_> = identity.key.cert.iter().map(client_names::of).collect();
+    let shown: Vec<_> = shown.iter().flatten().map(String::as_str).collect();
+    assert_eq!(shown, ["CN=broker,O=Tests", "CN=CA,O=Tests"]);
+    // The first day of 2090.
+    assert_eq!(identity.expires_at, 3_786_912_000);
+    for (text, reason) in [
+        (&broker.certificate, "no private key"),
+        (&broker.key, "no certificate"),
+        (
+            &(broker.key.clone() + &stranger.certificate),
+            "none of its certificates belongs to its private key",
+        ),
+    ] {
+        let refused = Identity::of(&pem(text)).expect_err(reason);
+        assert!(refused.contains(reason), "{refused}");
+    }
+}
+
+/// One that takes clients whose name has no "mallory" in it.
+fn acceptor(broker: &Certified, authority: &Authority, is_required: bool) -> Acceptor {
+    let authorities = ClientAuth::authorities(pem(&authority.pem()));
+    let offer = Offer {
+        identity: Identity::of(&pem(&broker.keystore())).expect("an identity"),
+        client_auth: Some(ClientAuth {
+            authorities: authorities.expect("an authority"),
+            is_required,
+            admits: Arc::new(|name| !name.contains("mallory")),
+        }),
+        versions: vec![Version::Tls12, Version::Tls13],
+        cipher_suites: Vec::new(),
+        load: Load::Clients,
+    };
+    Acceptor::new(offer).expect("an acceptor")
+}
+
+fn client(
+    trusts: &Authority,
+    shows: Option<&Certified>,
+    version: &'static SupportedProtocolVersion,
+) -> ClientConfig {
+    let mut roots = RootCertStore::empty();
+    let certificate = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).expect("PEM");
+    roots.add(certificate(&trusts.pem())).expect("an authority");
+    let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        .with_protocol_versions(&[version])
+        .expect("a version")
+        .with_root_certificates(roots);
+    match shows {
+        None => config.with_no_client_auth(),
+        Some(own) => {
+            let key = PrivateKeyDer::from_pem_slice(own.key.as_bytes()).expect("a key");
+            let config = config.with_client_auth_cert(vec![certificate(&own.certificate)], key);
+            config.expect("a certificate with its key")
+        }
+    }
+}
+
+/// Both ends of a connection of this machine.
+async fn connection() -> (Stream, TcpStream) {
+    let listener = Network::System.bind("127.0.0.1:0").await.expect("bound");
+    let port = listener.port().expect("a port");
+    let connected = TcpStream::connect(("127.0.0.1", port));
+    let (accepted, connected) = tokio::join!(listener.accept(), connected);
+    (accepted.expect("accepted").0, connected.expect("connected"))
+}
+
+/// What the server thinks of a client, and the client of the server.
+async fn shake(acceptor: &Acceptor, client: ClientConfig) -> (Result<Client, Refused>, io::Error) {
+    let (server, stream) = connection().await;
+    let talk = async {
+        let name = ServerName::try_from("localhost").expect("a name");
+        let mut stream = TlsConnector::from(Arc::new(client))
+            .connect(name, stream)
+            .await?;
+        // In TLS 1.3 the client is done before the server has seen its certificate.
+        stream.read_u8().await
+    };
+    let serve = async {
+        let mut accepted = acceptor.accept(server).await;
+        if let Ok(client) = &mut accepted {
+            client.stream.shutdown().await.expect("closed");
+        }
+        accepted
+    };
+    let (accepted, heard) = tokio::join!(serve, talk);
+    (accepted, heard.expect_err("nothing is said"))
+}
+
+#[tokio::test]
+async fn clients_are_known_by_their_certificates_or_told_why_not() {
+    let (ours, other) = (authority("CA"), authority("Other"));
+    let broker = ours.certify("broker").expect("a certificate");
+    let certify = |name, years| ours.certify_for(name, years).expect("a certificate");
+    let ann = certify("ann", 2020..2090);
+    let stranger = other.certify("ann").expect("a certificate");
+    let required = acceptor(&broker, &ours, true);
+    let requested = acceptor(&broker, &ours, false);
+    for version in [&TLS12, &TLS13] {
+        let (accepted, _) = shake(&required, client(&ours, Some(&ann), version)).await;
+        let name = accepted.map(|client| client.name).expect("let in");
+        assert_eq!(name.as_deref(), Some("CN=ann,O=Tests"));
+        let (accepted, _) = shake(&requested, client(&ours, None, version)).await;
+        assert_eq!(accepted.map(|client| client.name), Ok(None));
+        for (shown, reason, alert) in [
+            (None, "no certificate", ""),
+            (
+                Some(certify("ann", 2020..2021)),
+                "has expired",
+                "CertificateExpired",
+            ),
+            (
+                Some(certify("ann", 2089..2090)),
+                "not valid yet",
+                "CertificateExpired",
+            ),
+            (
+                Some(certify("mallory", 2020..2090)),
+                "no rule makes a user of its name; its certificate is for CN=mallory,O=Tests",
+                "AccessDenied",
+            ),
+            (Some(stranger.clone()), "not trusted here", "UnknownCA"),
+        ] {
+            let (accepted, heard) = shake(&required, client(&ours, shown.as_ref(), version)).await;
+            let refused = accepted.map(drop).expect_err(reason).to_string();
+            assert!(refused.contains(reason), "{refused}");
+            assert!(heard.to_string().contains(alert), "{heard}");
+        }
+        let (accepted, _) = shake(&required, client(&other, Some(&ann), version)).await;
+        let refused = accepted.map(drop).expect_err("not trusted").to_string();
+        assert!(
+            refused.contains("does not take the certificate"),
+            "{refused}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn who_does_not_speak_tls_is_told_apart() {
+    let ours = authority("CA");
+    let broker = ours.certify("broker").expect("a certificate");
+    let acceptor = acceptor(&broker, &ours, false);
+    for (said, expected) in [
+        (&b""[..], Refused::Silent),
+        // A request of Kafka's, and a browser.
+        (&[0, 0, 0, 30, 0, 18, 0, 3], Refused::PlainText),
+        (b"GET / HTTP/1.1\r\n\r\n", Refused::PlainText),
+        (
+            &[0x16, 3, 1, 2, 0, 1],
+            Refused::Handshake("it left in the middle of the handshake".to_owned()),
+        ),
+    ] {
+        let (server, mut client) = connection().await;
+        client.write_all(said).await.expect("written");
+        client.shutdown().await.expect("closed");
+        let refused = acceptor.accept(server).await.map(drop);
+        assert_eq!(refused, Err(expected));
+        // An end, and no bytes that a plain client would take for an answer.
+        let mut heard = Vec::new();
+        client.read_to_end(&mut heard).await.expect("an end");
+        assert_eq!(heard, [], "{said:?}");
+    }
+}
+
+/// Also where the socket takes only a part.
+#[tokio::test]
+async fn pieces_arrive_in_order() {
+    let ours = authority("CA");
+    let broker = ours.certify("broker").expect("a certificate");
+    let acceptor = acceptor(&broker, &ours, false);
+    let piece = TestBuffer::repeat;
+    let many = (0..3000).map(|n| piece(n as u8, n % 90));
+    let pieces: Vec<TestBuffer> = [piece(1, 1), piece(2, 3 << 20), piece(3, 7)]
+        .into_iter()
+        .chain(many)
+        .collect();
+    let expected = TestBuffer::concat(&pieces);
+    let (server, stream) = connection().await;
+    let send = async {
+        let accepted = acceptor.accept(server).await.map_err(io::Error::other)?;
+        let (_read, mut write) = accepted.stream.into_split();
+        write.write_pieces(pieces).await?;
+        write.say_goodbye().await;
+        io::Result::Ok(())
+    };
+    let receive = async {
+        let name = ServerName::try_from("localhost").expect("a name");
+        let connector = TlsConnector::from(Arc::new(client(&ours, None, &TLS13)));
+        let mut stream = connector.connect(name, stream).await?;
+        let mut got = Vec::new();
+        // Without a farewell this would be an error.
+        stream.read_to_end(&mut got).await?;
+        io::Result::Ok(got)
+    };
+    let both = async { tokio::try_join!(send, receive) };
+    let both = tokio::time::timeout(Duration::from_secs(20), both).await;
+    let ((), got) = both.expect("in time").expect("sent and received");
+    assert!(got == expected, "{} of {} bytes", got.len(), expected.len());
+}
+
+/// What one of two servers hears when it calls the other by a name, and whom that has let in.
+async fn call(
+    own: &Certified,
+    called: &Certified,
+    authority: &Authority,
+    name: &str,
+) -> (Result<usize, String>, Result<Vec<String>, Refused>) {
+    let offer = |own: &Certified| {
+        let authorities = ClientAuth::authorities(pem(&authority.pem()));
+        Offer {
+            identity: Identity::of(&pem(&own.keystore())).expect("an identity"),
+            client_auth: Some(ClientAuth {
+                authorities: authorities.expect("an authority"),
+                is_required: true,
+                admits: Arc::new(|_| true),
+            }),
+            versions: vec![Version::Tls12, Version::Tls13],
+            cipher_suites: Vec::new(),
+            load: Load::Bulk,
+        }
+    };
+    let connector = Connector::new(&offer(own)).expect("a connector");
+    let acceptor = Acceptor::new(offer(called)).expect("an acceptor");
+    let (server, client) = connection().await;
+    let serve = async {
+        let mut client = acceptor.accept(server).await?;
+        let said = client.stream.write_all(&vec![7; MUCH]).await;
+        said.expect("written");
+        client.stream.shutdown().await.expect("closed");
+        Ok(client.hosts.names())
+    };
+    let listen = async {
+        let mut stream = connector.connect(name, Stream::Tcp(client)).await?;
+        let mut heard = Vec::new();
+        let read = stream.read_to_end(&mut heard).await;
+        read.map_err(|error| reason(&error))
+    };
+    tokio::join!(listen, serve)
+}
+
+const MUCH: usize = 3 << 20;
+
+#[tokio::test]
+async fn servers_call_each_other_and_both_show_certificates() {
+    let (ours, other) = (authority("CA"), authority("Other"));
+    let certify = |hosts: &[&str], years| {
+        let certified = ours.certify_hosts("broker", years, hosts);
+        certified.expect("a certificate")
+    };
+    let first = certify(&["b1.example.com"], 2020..2090);
+    let second = certify(&["b2.example.com", "10.0.0.2"], 2020..2090);
+    let late = certify(&["b2.example.com"], 2020..2021);
+    for name in ["b2.example.com", "10.0.0.2"] {
+        let (heard, let_in) = call(&first, &second, &ours, name).await;
+        assert_eq!(heard, Ok(MUCH));
+        assert_eq!(let_in, Ok(vec!["b1.example.com".to_owned()]));
+    }
+    let (heard, _) = call(&first, &second, &ours, "b3.example.com").await;
+    let refused = heard.expect_err("another name");
+    assert!(
+        refused.contains("not for b3.example.com, but for"),
+        "{refused}"
+    );
+    assert!(
+        refused.ends_with("but for b2.example.com, 10.0.0.2"),
+        "{refused}"
+    );
+    let (heard, _) = call(&first, &late, &ours, "b2.example.com").await;
+    assert_eq!(heard, Err("its certificate has expired".to_owned()));
+    let (heard, let_in) = call(&late, &second, &ours, "b2.example.com").await;
+    let refused = heard.expect_err("expired");
+    assert!(
+        refused.contains("does not take the certificate"),
+        "{refused}"
+    );
+    assert!(
+        let_in
+            .expect_err("expired")
+            .to_string()
+            .contains("has expired")
+    );
+    let stranger = other.certify("broker").expect("a certificate");
+    let (heard, _) = call(&stranger, &second, &ours, "b2.example.com").await;
+    assert!(heard.is_err());
+}
+
+#[tokio::test]
+async fn a_trusted_certificate_that_is_no_ca_cannot_issue_others() {
+    let ann = Authority::with("ann", |params| params.is_ca = IsCa::ExplicitNoCa);
+    let ann = ann.expect("a certificate");
+    let (own, forged) = (ann.own(), ann.certify("admin").expect("a certificate"));
+    let (heard, _) = call(&own, &own, &ann, "localhost").await;
+    assert_eq!(heard, Ok(MUCH));
+    let (_, accepted) = call(&forged, &own, &ann, "localhost").await;
+    let rejected = accepted.expect_err("a forged client").to_string();
+    assert!(rejected.contains("not trusted here"), "{rejected}");
+    let (heard, _) = call(&own, &forged, &ann, "localhost").await;
+    let rejected = heard.expect_err("a forged server");
+    assert!(rejected.contains("not trusted here"), "{rejected}");
+}
+
+#[tokio::test]
+async fn a_self_signed_ca_certificate_in_the_truststore_is_accepted_from_its_holder() {
+    let ann = authority("ann");
+    let (heard, accepted) = call(&ann.own(), &ann.own(), &ann, "localhost").await;
+    assert_eq!((heard, accepted.map(drop)), (Ok(MUCH), Ok(())));
+}
+
+#[test]
+fn a_valid_certificate_is_preferred_to_an_expired_one() {
+    let root = authority("CA");
+    let expired = root.certify_for("broker", 2020..2021).expect("issued");
+    let renew = |years| root.renew("broker", years, &expired.key).expect("issued");
+    let (renewed, future) = (renew(2020..2080), renew(2089..2090));
+    let other_key = root.certify_for("broker", 2020..2080).expect("issued");
+    for text in [
+        expired.keystore() + &renewed.certificate,
+        future.keystore() + &renewed.certificate,
+        renew(2020..2070).keystore() + &renewed.certificate,
+        expired.keystore() + &other_key.keystore(),
+    ] {
+        let identity = Identity::of(&pem(&text)).expect("an identity");
+        assert_eq!(identity.expires_at, NEW_YEAR_2080);
+    }
+    let intermediate = |years| root.intermediate("Issuing CA", years).expect("a CA");
+    let (old, new) = (intermediate(2020..2021), intermediate(2020..2080));
+    let broker = new.certify("broker").expect("issued").keystore();
+    let identity = Identity::of(&pem(&(broker + &old.pem() + &new.pem())));
+    assert_eq!(identity.expect("an identity").expires_at, NEW_YEAR_2080);
+}
+
+/// The file was written by Bouncy Castle 1.72 with its defaults. Its key is used nowhere else.
+#[test]
+fn a_keystore_with_indefinite_lengths_is_read() {
+    let bytes = include_bytes!("bouncy-castle.p12");
+    assert_eq!(bytes[..2], [0x30, 0x80]);
+    let read = |store| Store::read(StoreKind::Java, bytes, Passwords { store, key: None });
+    let identity = Identity::of(&read("secret").expect("a store")).expect("an identity");
+    assert_eq!(identity.key.cert.len(), 2);
+    assert_eq!(identity.hosts().names(), ["localhost"]);
+    assert_eq!(read("other"), Err("the password is wrong".to_owned()));
+}
+
+#[tokio::test]
+async fn a_client_with_a_p521_key_is_rejected_with_the_supported_keys() {
+    let ours = authority("CA");
+    let acceptor = acceptor(&ours.certify("broker").expect("issued"), &ours, true);
+    let folder = tempfile::tempdir().expect("a folder");
+    fs::write(folder.path().join("ca.pem"), ours.own().keystore()).expect("written");
+    openssl(
+        folder.path(),
+        "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-521 -nodes -subj /CN=ann -CA ca.pem \
+         -addext basicConstraints=CA:FALSE -keyout ann.key -out ann.pem",
+    );
+    let listener = Network::System.bind("127.0.0.1:0").await.expect("bound");
+    let address = format!("127.0.0.1:{}", listener.port().expect("a port"));
+    for version in ["-tls1_2", "-tls1_3"] {
+        let _client = tokio::process::Command::new("openssl")
+            .args(["s_client", version, "-connect", &address])
+            .args(["-cert", "ann.pem", "-key", "ann.key"])
+            .current_dir(folder.path())
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .kill_on_drop(true)
+            .spawn()
+            .expect("openssl is installed");
+        let (stream, _) = listener.accept().await.expect("accepted");
+        let rejected = acceptor.accept(stream).await.map(drop);
+        let reason = rejected.expect_err(version).to_string();
+        assert!(reason.contains("not P-521"), "{version}: {reason}");
+    }
+}

@@ -1,0 +1,17 @@
+//! Parses the values that people write in settings, flags and forms: addresses, sizes, durations,
+//! times, positions in a partition and quotas. Brokers, the client, commands and the console share
+//! these parsers, so a value means the same everywhere.
+//!
+//! This crate depends on no other crate of the workspace. The feature `date-time` adds the modules
+//! that need a calendar.
+
+#![warn(missing_docs)]
+
+pub mod address;
+#[cfg(feature = "date-time")]
+pub mod date_time;
+pub mod hosts;
+#[cfg(feature = "date-time")]
+pub mod position;
+pub mod quota;
+pub mod units;

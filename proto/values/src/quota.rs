@@ -1,0 +1,88 @@
+//! What quotas limit, as people write it.
+
+use crate::units::size_bytes;
+
+/// Any amount above nothing.
+///
+/// # Errors
+/// What it must be, as for all of these.
+pub fn positive(text: &str) -> Result<f64, String> {
+    let number = text.trim().parse::<f64>().ok();
+    let number = number.filter(|number| number.is_finite() && *number > 0.0);
+    number.ok_or_else(|| "must be a number above 0; `quota remove` takes limits back".to_owned())
+}
+
+/// A whole number above nothing.
+///
+/// # Errors
+/// What it must be.
+pub fn whole(text: &str) -> Result<f64, String> {
+    let number = positive(text)?;
+    if number.fract() != 0.0 {
+        return Err("must be a whole number".to_owned());
+    }
+    Ok(number)
+}
+
+/// `50%`, or `50`.
+///
+/// # Errors
+/// What it must be.
+pub fn percentage(text: &str) -> Result<f64, String> {
+    positive(text.trim().trim_end_matches('%'))
+}
+
+/// Bytes a second: `10MB`, `10MB/s`.
+///
+/// # Errors
+/// What it must be.
+pub fn rate(text: &str) -> Result<f64, String> {
+    let text = text.trim().trim_end_matches("/s");
+    if !text.contains(char::is_alphabetic) {
+        return whole(text);
+    }
+    match size_bytes(text) {
+        Ok(0) => positive("0"),
+        Ok(bytes) => Ok(bytes as f64),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+/// The shortest way to write so many bytes exactly.
+pub fn size(bytes: f64) -> String {
+    const UNITS: [(f64, &str); 6] = [
+        (1e9, "GB"),
+        (1_073_741_824.0, "GiB"),
+        (1e6, "MB"),
+        (1_048_576.0, "MiB"),
+        (1e3, "kB"),
+        (1_024.0, "KiB"),
+    ];
+    let fits = |unit: &&(f64, &str)| bytes >= unit.0 && bytes % unit.0 == 0.0;
+    match UNITS.iter().find(fits) {
+        Some((unit, name)) => format!("{}{name}", bytes / unit),
+        None => bytes.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn limits_are_written_as_they_are_read() {
+        for (typed, bytes, shown) in [
+            ("10MB", 1e7, "10MB"),
+            ("1MiB/s", 1_048_576.0, "1MiB"),
+            ("1500", 1_500.0, "1500"),
+            ("0.5GB", 5e8, "500MB"),
+        ] {
+            assert_eq!(rate(typed), Ok(bytes), "{typed}");
+            assert_eq!(size(bytes), shown);
+        }
+        assert_eq!(percentage("50%"), Ok(50.0));
+        for wrong in ["0", "0MB", "-1", "much", "1.5", "10%", "inf"] {
+            rate(wrong).unwrap_err();
+        }
+    }
+}
