@@ -1,22 +1,24 @@
 //! What request handlers reach, whatever protocol they speak.
 
+use crate::acl::Principal;
+use crate::audit::Audit;
 use crate::cluster::Cluster;
+use crate::connections::OpenConnections;
+use crate::connections::memory::RequestMemory;
+use crate::controller::changes::ProducerIds;
 use crate::coordinator::Coordinator;
 use crate::coordinator::group::GroupShard;
 use crate::coordinator::transaction::TransactionShard;
-use crate::coordinator::transaction::verify::Verifier;
-use crate::figures::Figures;
+use crate::coordinator::transaction::markers::MarkerWriter;
+use crate::figures::Collector;
 use crate::listeners::admission::Limits;
 use crate::listeners::login::Gate;
 use crate::listeners::tls::Tls;
-use crate::metadata::changes::ProducerIds;
 use crate::metrics::Metrics;
-use crate::protocols::kafka::in_name::Unfetched;
-use crate::protocols::kafka::memory::RequestMemory;
-use crate::protocols::kafka::open_connections::OpenConnections;
+use crate::produce::Appender;
 use crate::quotas::Ledger;
+use crate::security::AccessControl;
 use crate::security::sasl::Passwords;
-use crate::security::{AccessControl, Audit, Principal};
 use crate::shares::Shares;
 use crate::telemetry::Telemetry;
 use crate::traces::Traces;
@@ -42,21 +44,19 @@ pub struct Broker {
     pub audit: Audit,
     /// What clients have used of their quotas.
     pub quotas: Arc<Ledger>,
-    /// Transactional batches whose transaction is being looked up.
-    pub verifier: Arc<Verifier>,
+    pub appender: Arc<Appender>,
+    pub markers: Arc<MarkerWriter>,
     /// Of the listeners that have it.
     pub tls: Vec<Arc<Tls>>,
     /// Of the listeners that have a login.
     pub gates: Vec<Arc<Gate>>,
     pub passwords: Passwords,
-    /// Large answers to other brokers.
-    pub unfetched: Unfetched,
     /// Metrics of clients.
     pub telemetry: Arc<Telemetry>,
     /// Where somebody wants them.
     pub traces: Option<Arc<Traces>>,
     /// What it remembers of the last hour.
-    pub figures: Figures,
+    pub figures: Arc<Collector>,
 }
 
 impl Broker {

@@ -1,11 +1,16 @@
 //! What most of a broker needs: who it is, its settings, its replicas, and what it knows of the
 //! others.
 
-use crate::config::{BrokerConfig, LiveSettings, Settings};
+pub mod catch_up;
+mod settings;
+
+pub use settings::{LiveSettings, Settings};
+
+use crate::config::BrokerConfig;
 use crate::data_dir::DataDir;
-use crate::health::catch_up::StartupCatchUp;
 use crate::metadata::MetadataImage;
 use arc_swap::ArcSwap;
+use catch_up::StartupCatchUp;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;

@@ -8,18 +8,19 @@ mod inside;
 mod tests;
 mod turns;
 
-pub use crate::coordinator::topic::is_internal;
+pub use crate::topic_name::is_internal;
 
+use crate::acl::{Operation, Principal, Resource};
 use crate::blocking::blocking;
 use crate::broker::Broker;
 use crate::config::BrokerConfig;
+use crate::config::Mechanism;
 use crate::listeners::listener::Listener;
 use crate::listeners::session::Session;
 use crate::metadata::Topic;
 use crate::protocols::kafka::connection::{self, Clients};
 use crate::protocols::kafka::in_name::Client;
-use crate::security::sasl::{Exchange, Knowledge, Mechanism, Refusal, Step};
-use crate::security::{Operation, Principal, Resource};
+use crate::security::sasl::{Exchange, Knowledge, Refusal, Step};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io;
 use std::net::{IpAddr, SocketAddr};

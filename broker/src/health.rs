@@ -10,14 +10,13 @@
 //! process has ended is missed at once, a silent one after `peer.suspicion.timeout.ms`. A leader
 //! alone would not do, as one that has lost its majority goes on taking itself for the leader.
 
-pub(crate) mod catch_up;
 mod partitions;
 
 pub use partitions::Partitions;
 
 use crate::cluster::Cluster;
+use crate::escape::printable;
 use crate::metadata::MetadataImage;
-use crate::security::printable;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;

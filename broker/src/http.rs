@@ -7,13 +7,13 @@ mod access;
 mod callers;
 mod connection;
 
+use crate::acl::Principal;
 use crate::blocking::blocking;
 use crate::broker::Broker;
 use crate::config::HTTP;
+use crate::exposition::page;
 use crate::health::{Detail, Health};
 use crate::listeners::listener::Listener;
-use crate::metrics::page;
-use crate::security::Principal;
 use access::{Access, Denied};
 use axum::Router;
 use axum::extract::{ConnectInfo, State};

@@ -25,14 +25,22 @@
 //!   metrics of clients, [`traces`] tell a collector what became of records, [`log_levels`] says
 //!   how much is logged.
 
+pub mod acl;
+pub mod api_error;
+mod audit;
 mod background;
 mod blocking;
 pub mod broker;
 mod clock;
 pub mod cluster;
 pub mod config;
+pub mod connections;
+pub mod controller;
 pub mod coordinator;
 pub mod data_dir;
+pub mod dead_letters;
+mod escape;
+pub mod exposition;
 pub mod figures;
 pub mod front_end;
 pub mod health;
@@ -43,15 +51,18 @@ pub mod metadata;
 pub mod metrics;
 pub mod partitions;
 pub mod peer_calls;
+pub mod produce;
 pub mod protocols;
 pub mod quotas;
 mod re2;
+pub mod rpc_handlers;
 pub mod security;
 pub mod shares;
 pub mod sorted;
 pub mod start;
 mod start_error;
 pub mod telemetry;
+pub mod topic_name;
 pub mod traces;
 pub mod upkeep;
 

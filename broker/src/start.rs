@@ -1,40 +1,44 @@
 //! How a broker starts and stops.
 
+use crate::audit::Audit;
 use crate::background;
 use crate::boxed;
 use crate::broker::Broker;
 use crate::cluster::Cluster;
-use crate::config::{Address, BrokerConfig, LiveSettings};
+use crate::cluster::LiveSettings;
+use crate::cluster::catch_up;
+use crate::config::{Address, BrokerConfig};
+use crate::connections::OpenConnections;
+use crate::connections::memory::RequestMemory;
+use crate::controller::changes::ProducerIds;
+use crate::controller::{first_user, members, reconcile, registration};
 use crate::coordinator::Coordinator;
 use crate::coordinator::group::{GroupConfig, GroupShard};
-use crate::coordinator::topic::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use crate::coordinator::transaction::{TransactionConfig, TransactionShard, markers};
 use crate::data_dir::DataDir;
-use crate::figures::{self, Figures};
+use crate::dead_letters;
+use crate::figures::{self, Collector, Figures};
 use crate::front_end::FrontEnd;
-use crate::health::catch_up;
 use crate::http;
 use crate::listeners::accept;
 use crate::listeners::admission::Limits;
 use crate::listeners::listener;
 use crate::listeners::tls::{Tls, TlsError, follow_files};
-use crate::metadata::changes::ProducerIds;
+use crate::metadata::MetadataImage;
 use crate::metadata::machine::{Hooks, Machine};
 use crate::metadata::version::NEWEST;
-use crate::metadata::{MetadataImage, first_user, members, reconcile, registration};
 use crate::metrics::Metrics;
-use crate::peer_calls::answers::Answers;
+use crate::produce::Appender;
 use crate::protocols::kafka::api::records::fetch_session::FetchSessions;
 use crate::protocols::kafka::connection::{self, Clients};
-use crate::protocols::kafka::in_name::Unfetched;
-use crate::protocols::kafka::memory::RequestMemory;
-use crate::protocols::kafka::open_connections::OpenConnections;
 use crate::quotas::Ledger;
+use crate::rpc_handlers::Answers;
+use crate::security::AccessControl;
 use crate::security::sasl::Passwords;
-use crate::security::{AccessControl, Audit};
-use crate::shares::{Shares, dead_letters};
+use crate::shares::Shares;
 use crate::start_error::StartError;
 use crate::telemetry::Telemetry;
+use crate::topic_name::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use crate::traces::Traces;
 use crate::upkeep::cleaner::{Cleaner, CleanerStatus};
 use crate::upkeep::{balance, producer_expiry, retention, token_expiry};
@@ -84,7 +88,7 @@ impl RunningBroker {
         let front_end = FrontEnd::new(running.clients.clone(), stopped.clone());
         let pages = pages(front_end);
         tokio::spawn(figures::sample::run(
-            running.broker.clone(),
+            running.broker.figures.clone(),
             stopped.clone(),
         ));
         let served = http::serve(http, running.broker.clone(), pages, stopped);
@@ -153,12 +157,31 @@ impl RunningBroker {
         let (stop, stopped) = watch::channel(false);
         let collector = config.collector();
         let collector = collector.map_err(|(_, reason)| StartError::Refused(reason))?;
+        let metrics = Arc::new(Metrics::new());
         let broker = Arc::new(Broker {
             cluster: cluster.clone(),
-            metrics: Arc::new(Metrics::new()),
+
             telemetry: Arc::new(Telemetry::new(&config, metadata)),
             traces: collector.map(|to| Traces::start(to, cluster.id, stopped.clone())),
-            figures: Figures::default(),
+            figures: Arc::new(Collector {
+                cluster: cluster.clone(),
+                groups: groups.clone(),
+                shares: shares.clone(),
+                counts: metrics.counts.clone(),
+                history: Figures::default(),
+            }),
+            metrics,
+            appender: Arc::new(Appender {
+                cluster: cluster.clone(),
+                shares: shares.clone(),
+                verifier: Arc::default(),
+                transactions: transactions.clone(),
+            }),
+            markers: Arc::new(markers::MarkerWriter {
+                cluster: cluster.clone(),
+                groups: groups.clone(),
+                transactions: transactions.clone(),
+            }),
             cleaner: Arc::new(CleanerStatus::default()),
             limits: Arc::<Limits>::default(),
             request_memory: Arc::new(RequestMemory::new(config.fixed.queued_max_request_bytes)),
@@ -168,24 +191,22 @@ impl RunningBroker {
             transactions,
             shares,
             quotas: quotas.clone(),
-            verifier: Arc::default(),
             access,
             audit,
             tls: tls.clone(),
             gates: gates.collect(),
             passwords: Passwords::default(),
-            unfetched: Unfetched::default(),
         });
-        let answers = Answers(Arc::downgrade(&broker));
+        let answers = Answers::new(&broker);
         cluster.node.answer_calls(Arc::new(answers));
 
         let groups = broker.groups.clone();
         tokio::spawn(groups.run(changes.clone(), stopped.clone()));
         let transactions = broker.transactions.clone();
         tokio::spawn(transactions.run(changes.clone(), stopped.clone()));
-        tokio::spawn(markers::run(broker.clone(), stopped.clone()));
+        tokio::spawn(markers::run(broker.markers.clone(), stopped.clone()));
         tokio::spawn(dead_letters::run(
-            broker.clone(),
+            broker.appender.clone(),
             changes.clone(),
             stopped.clone(),
         ));

@@ -16,9 +16,9 @@ use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::time::{Duration, Instant};
 use tidelog_broker::RunningBroker;
+use tidelog_broker::acl::Principal;
 use tidelog_broker::config::BrokerConfig;
 use tidelog_broker::protocols::kafka::in_name::{Client, MESSAGE_BYTES_MAX};
-use tidelog_broker::security::Principal;
 use tidelog_replication::BrokerId;
 use tidelog_replication::host::Host;
 

@@ -24,8 +24,8 @@ use std::fmt;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use tidelog_records::Compression;
 use tidelog_proto_kafka::{ShareAcknowledgeRequest, ShareFetchRequest};
+use tidelog_records::Compression;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 
 /// How long a call may take in these tests, unless a test says otherwise.

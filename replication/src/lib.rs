@@ -22,65 +22,38 @@
 //!
 //! Data goes one way: `broker → replication → storage`.
 
-mod apply;
-mod balance;
-mod broker_lease;
-mod calls;
 mod catch_up;
-mod coming;
-mod copying;
-mod detector;
-mod disk_space;
-mod elect;
-mod elections;
+mod config;
 pub mod error;
-mod events;
 mod group;
 pub mod host;
 pub mod ids;
-mod in_sync;
-mod incoming;
-mod interruptions;
-mod later;
-mod leaders;
-mod lease;
-mod log_end;
-mod log_keeper;
-mod log_store;
-pub mod membership;
-mod mend;
-mod messages;
-mod metadata_group;
+mod leadership;
 pub mod node;
 mod open_files;
 pub mod partition;
-mod proposers;
-mod quorum;
 mod raft;
 mod rebuild;
-mod rests;
-mod state_machine;
-mod throttle;
+mod registry;
 mod transport;
-mod types;
 mod waiters;
-mod workers;
 
 /// On an asynchronous function: returns its future in a box. Its code is then compiled with
 /// this crate, and not again with each crate that awaits it.
 pub(crate) use async_recursion::async_recursion as boxed;
 
-pub use calls::Calls;
-pub use elect::NotElected;
+pub use config::{MetadataMachine, NodeConfig, PeerAddress};
 pub use error::{ProposeError, ReplicationError};
+pub use group::leaders::LeaderInfo;
 pub use ids::BrokerId;
-pub use membership::{Members, Wanted};
-pub use node::{
-    LeaderInfo, METADATA_GROUP, MetadataMachine, Node, NodeConfig, NodeMetrics, PeerAddress,
-};
+pub use ids::METADATA_GROUP;
+pub use node::elect::NotElected;
+pub use node::membership::{Members, Wanted};
+pub use node::quorum::{Quorum, QuorumReplica};
+pub use node::{Node, NodeMetrics};
 pub use partition::{Appended, Partition, PartitionSpec, Proposal, Role, ShareProposal};
-pub use quorum::{Quorum, QuorumReplica};
+pub use raft::types::entry_kind_name;
 pub use tidelog_storage::ids::GroupId;
+pub use transport::Calls;
 pub use transport::{PeerKeys, PeerTls};
-pub use types::entry_kind_name;
 pub use waiters::Waiters;

@@ -1,11 +1,11 @@
 //! Finds settings by name, and checks values.
 
 use super::Address;
+use super::Beginning;
 use super::connections::counts;
 use super::endpoint;
 use super::table::{BROKER, CLIENT_METRICS, GROUP, Kind, Setting, TOPIC, TopicSetting};
-use crate::metadata::changes::check_topic_name;
-use crate::shares::Beginning;
+use crate::topic_name::check_topic_name;
 use tidelog_values::units::plain_number;
 
 /// The broker setting `name`.

@@ -4,7 +4,7 @@
 use super::check::{client_metrics_setting, nearest};
 use super::table::client_metrics::{INTERVAL_MS, MATCH, METRICS};
 use super::table::{CLIENT_METRICS, TopicSetting};
-use crate::metadata::changes::Refused;
+use crate::api_error::Refused;
 use kafka_protocol::error::ResponseError;
 use regex::{Regex, RegexBuilder};
 use std::collections::{BTreeMap, BTreeSet};

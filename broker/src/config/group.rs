@@ -1,13 +1,13 @@
 //! The effective settings of consumer, share and streams groups.
 
 use super::BrokerConfig;
+use super::BrokerConfigs;
 use super::check::{check, group_setting, nearest};
 use super::table::entries::is_field_of;
 use super::table::fixed::FIXED;
 use super::table::{FixedValues, GROUP, GroupValues, TopicSetting};
 use super::topic::of_broker;
 use super::value::Values as _;
-use crate::metadata::MetadataImage;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
@@ -164,7 +164,7 @@ fn too_rare(values: &GroupValues) -> Option<[&'static TopicSetting; 2]> {
 /// # Errors
 /// The setting and what is wrong with it.
 pub fn check_bounds(broker: &BrokerConfig) -> Result<(), (&'static str, String)> {
-    let mut values: GroupValues = of_broker(GROUP, broker, &MetadataImage::default());
+    let mut values: GroupValues = of_broker(GROUP, broker, &BrokerConfigs::new());
     for bounded in &BOUNDED {
         let bounds = bounded.bounds(&broker.fixed);
         let max = bounded.max.name;
@@ -197,7 +197,7 @@ fn broker_setting_of(setting: &'static TopicSetting) -> &'static str {
 pub fn check_group_settings(
     own: &BTreeMap<String, String>,
     broker: &BrokerConfig,
-    image: &MetadataImage,
+    overrides: &BrokerConfigs,
 ) -> Result<(), String> {
     for (name, value) in own {
         let Some(setting) = group_setting(name) else {
@@ -221,7 +221,7 @@ pub fn check_group_settings(
             )));
         }
     }
-    let values = of_broker::<GroupValues>(GROUP, broker, image).with(own);
+    let values = of_broker::<GroupValues>(GROUP, broker, overrides).with(own);
     match too_rare(&within_bounds(values, &broker.fixed)) {
         Some([heartbeat, session]) => {
             Err(format!("{} must be below {}", heartbeat.name, session.name))
@@ -242,9 +242,10 @@ pub fn within_bounds(mut values: GroupValues, fixed: &FixedValues) -> GroupValue
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Settings;
+    use crate::cluster::Settings;
     use crate::coordinator::group::consumer::settings::ConsumerGroupSettings;
     use crate::coordinator::group::streams::settings::StreamsGroupSettings;
+    use crate::metadata::MetadataImage;
 
     fn resolve(group: &str, broker: &BrokerConfig, image: &MetadataImage) -> ConsumerGroupSettings {
         let values = Settings::of(broker, image).group(group);
@@ -276,11 +277,14 @@ mod tests {
             ConsumerGroupSettings::default()
         );
         let set = own(&[("consumer.session.timeout.ms", "50000")]);
-        assert_eq!(check_group_settings(&set, &broker, &image), Ok(()));
+        assert_eq!(
+            check_group_settings(&set, &broker, &image.broker_configs),
+            Ok(())
+        );
         image.group_configs.insert("g".to_owned(), set);
         assert_eq!(resolve("g", &broker, &image).session_timeout_ms, 50_000);
         let far = own(&[("consumer.session.timeout.ms", "90000")]);
-        assert!(check_group_settings(&far, &broker, &image).is_err());
+        assert!(check_group_settings(&far, &broker, &image.broker_configs).is_err());
         image.group_configs.insert("g".to_owned(), far);
         assert_eq!(resolve("g", &broker, &image).session_timeout_ms, 60_000);
     }
@@ -298,7 +302,10 @@ mod tests {
             ("consumer.assignment.interval.ms", "1000"),
             ("consumer.assignor.offload.enable", "false"),
         ]);
-        assert_eq!(check_group_settings(&set, &broker, &image), Ok(()));
+        assert_eq!(
+            check_group_settings(&set, &broker, &image.broker_configs),
+            Ok(())
+        );
         image.group_configs.insert("g".to_owned(), set);
         assert_eq!(interval(&image), 1_000);
     }
@@ -314,7 +321,10 @@ mod tests {
             ("streams.initial.rebalance.delay.ms", "0"),
             ("streams.assignor.name", "sticky"),
         ]);
-        assert_eq!(check_group_settings(&set, &broker, &image), Ok(()));
+        assert_eq!(
+            check_group_settings(&set, &broker, &image.broker_configs),
+            Ok(())
+        );
         image.group_configs.insert("g".to_owned(), set);
         let expected = StreamsGroupSettings {
             standby_replicas: 2,
@@ -323,7 +333,7 @@ mod tests {
         };
         assert_eq!(settings(&image), expected);
         let far = own(&[("streams.num.standby.replicas", "3")]);
-        assert!(check_group_settings(&far, &broker, &image).is_err());
+        assert!(check_group_settings(&far, &broker, &image.broker_configs).is_err());
     }
 
     #[test]
@@ -331,7 +341,8 @@ mod tests {
         let broker = BrokerConfig::default();
         let image = MetadataImage::default();
         let refused = |name, value| {
-            let refused = check_group_settings(&own(&[(name, value)]), &broker, &image);
+            let refused =
+                check_group_settings(&own(&[(name, value)]), &broker, &image.broker_configs);
             refused.err().unwrap_or_default()
         };
         for (name, value) in [
@@ -379,8 +390,7 @@ mod tests {
     #[test]
     fn unknown_names_are_refused_with_a_hint() {
         let set = own(&[("consumer.session.timeout", "50000")]);
-        let refused =
-            check_group_settings(&set, &BrokerConfig::default(), &MetadataImage::default());
+        let refused = check_group_settings(&set, &BrokerConfig::default(), &BrokerConfigs::new());
         assert!(refused.unwrap_err().contains("consumer.session.timeout.ms"));
     }
 }

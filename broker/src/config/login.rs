@@ -1,9 +1,9 @@
 //! How clients of a listener with a login prove who they are: its own settings, or the broker's.
 
+use super::Mechanism;
 use super::per_listener::Effective;
 use super::table::broker_name;
 use super::{Address, BrokerConfig, ClientListener, ConfigError};
-use crate::security::sasl::Mechanism;
 use std::net::IpAddr;
 use std::time::Duration;
 

@@ -7,6 +7,7 @@
 
 mod addresses;
 pub mod bearer;
+mod beginning;
 pub mod check;
 pub mod client_metrics;
 pub mod cluster;
@@ -15,32 +16,44 @@ pub mod connections;
 pub mod endpoint;
 mod file;
 pub mod group;
+mod java_pattern;
 pub mod kafka;
 pub mod login;
+mod mechanism;
+mod name_rules;
 mod per_listener;
 pub mod ports;
 mod secret;
-mod settings;
 pub mod table;
 pub mod tls;
 pub mod topic;
-mod value;
+pub(crate) mod value;
 
 pub use addresses::{ClientListener, Protocol};
+pub use beginning::Beginning;
 pub use endpoint::Endpoint;
+pub use mechanism::Mechanism;
+pub use name_rules::NameRules;
 pub use per_listener::{HTTP, PEERS};
 pub use secret::Secret;
-pub use settings::{LiveSettings, Settings};
 pub use tidelog_values::address::Address;
 pub use topic::TopicConfig;
 
-use crate::metadata::image::{DECOMMISSION, MAINTENANCE};
 use check::{broker_setting, nearest, written};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use table::{BROKER, FixedValues, Kind, Scope, Setting};
+use table::{BROKER, FixedValues, Kind, Scope, Setting, broker_name};
 use tidelog_replication::BrokerId;
 use value::Values as _;
+
+/// The setting of one broker that keeps leadership away from it.
+pub const MAINTENANCE: &str = broker_name("broker.maintenance");
+/// The setting of one broker that moves all replicas away from it.
+pub const DECOMMISSION: &str = broker_name("broker.decommission");
+
+/// Broker settings that were changed at run time: those of one broker, and under `None` the
+/// defaults of all brokers.
+pub type BrokerConfigs = BTreeMap<Option<BrokerId>, BTreeMap<String, String>>;
 
 /// Where an effective value comes from.
 #[derive(Debug, Clone, PartialEq, Eq)]

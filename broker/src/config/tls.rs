@@ -1,9 +1,9 @@
 //! What a listener with TLS shows and asks, by Kafka's `ssl.…` settings: its own, or the broker's.
 
+use super::NameRules;
 use super::per_listener::{Effective, HTTP, PEERS};
 use super::table::broker_name;
 use super::{Address, BrokerConfig, ConfigError, Secret, Source, invalid, ports, setting_of};
-use crate::security::NameRules;
 use std::path::PathBuf;
 use tidelog_net::tls::{StoreKind, Version, cipher_suites};
 

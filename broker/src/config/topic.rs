@@ -1,10 +1,10 @@
 //! A topic's effective settings.
 
 use super::BrokerConfig;
+use super::BrokerConfigs;
 use super::check::{check, nearest, topic_setting};
 use super::table::{TOPIC, TopicSetting, TopicValues, coarser};
 use super::value::{TimestampType, Values};
-use crate::metadata::MetadataImage;
 use std::collections::BTreeMap;
 use tidelog_replication::BrokerId;
 use tidelog_storage::compression::Compression;
@@ -65,11 +65,11 @@ impl From<&TopicValues> for TopicConfig {
 pub fn of_broker<V: Values>(
     table: &[TopicSetting],
     broker: &BrokerConfig,
-    image: &MetadataImage,
+    overrides: &BrokerConfigs,
 ) -> V {
     let mut values = V::default();
     for setting in table {
-        let layers = setting.broker.map(|name| layers(name, broker, image));
+        let layers = setting.broker.map(|name| layers(name, broker, overrides));
         for (text, _) in layers.into_iter().flatten().flatten() {
             values.layer(setting.name, &text);
         }
@@ -92,24 +92,24 @@ pub fn effective(
     setting: &TopicSetting,
     own: &BTreeMap<String, String>,
     broker: &BrokerConfig,
-    image: &MetadataImage,
+    overrides: &BrokerConfigs,
 ) -> (String, TopicSource) {
     if let Some(value) = own.get(setting.name) {
         return (value.clone(), TopicSource::Topic);
     }
-    let layers = setting.broker.map(|name| layers(name, broker, image));
+    let layers = setting.broker.map(|name| layers(name, broker, overrides));
     let of_broker = layers.into_iter().flatten().flatten().last();
     of_broker.unwrap_or_else(|| (setting.default.to_owned(), TopicSource::Default))
 }
 
 /// What somebody has given a broker setting: in its file and the like, for all brokers, and for
 /// this one. The last counts.
-pub(super) fn layers(
+pub(crate) fn layers(
     name: &str,
     broker: &BrokerConfig,
-    image: &MetadataImage,
+    overrides: &BrokerConfigs,
 ) -> [Option<(String, TopicSource)>; 3] {
-    let dynamic = |id: Option<BrokerId>| image.broker_configs.get(&id)?.get(name).cloned();
+    let dynamic = |id: Option<BrokerId>| overrides.get(&id)?.get(name).cloned();
     let (all, this) = (dynamic(None), dynamic(Some(broker.broker_id())));
     [
         static_value(name, broker).map(|value| (value, TopicSource::StaticBroker)),
@@ -154,9 +154,9 @@ pub fn check_topic_settings(settings: &BTreeMap<String, String>) -> Result<(), S
 pub fn check_lags(
     own: &BTreeMap<String, String>,
     broker: &BrokerConfig,
-    image: &MetadataImage,
+    overrides: &BrokerConfigs,
 ) -> Result<(), String> {
-    let values = of_broker::<TopicValues>(TOPIC, broker, image).with(own);
+    let values = of_broker::<TopicValues>(TOPIC, broker, overrides).with(own);
     let (min, max) = (values.min_compaction_lag_ms, values.max_compaction_lag_ms);
     if min > max {
         return Err(format!(
@@ -170,6 +170,7 @@ pub fn check_lags(
 mod tests {
     use super::*;
     use crate::config::Source;
+    use crate::metadata::MetadataImage;
 
     fn broker(settings: &[(&str, &str)]) -> BrokerConfig {
         let mut config = BrokerConfig::default();
@@ -182,7 +183,7 @@ mod tests {
     fn resolve(own: &[(&str, &str)], settings: &[(&str, &str)]) -> TopicConfig {
         let own = own.iter().map(|(n, v)| ((*n).to_owned(), (*v).to_owned()));
         let image = MetadataImage::default();
-        let of_broker: TopicValues = of_broker(TOPIC, &broker(settings), &image);
+        let of_broker: TopicValues = of_broker(TOPIC, &broker(settings), &image.broker_configs);
         TopicConfig::from(&of_broker.with(&own.collect()))
     }
 

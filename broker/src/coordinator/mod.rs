@@ -58,7 +58,7 @@ pub use codec::{Malformed, Reader, Writer};
 pub use runtime::{Coordinator, LOOK_EVERY, PATIENCE, Unavailable};
 pub use timers::Timers;
 
-use crate::config::Settings;
+use crate::cluster::Settings;
 use crate::metadata::MetadataImage;
 use bytes::Bytes;
 use std::sync::Arc;

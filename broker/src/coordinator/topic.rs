@@ -1,27 +1,19 @@
 //! The internal topics coordinators live in.
 
+use crate::api_error::Refused;
 use crate::cluster::Cluster;
 use crate::config::table::FixedValues;
-use crate::metadata::changes::{NewTopic, Refused, create_topic};
+use crate::controller::changes::{NewTopic, create_topic};
 use crate::metadata::{MetadataImage, Topic};
+use crate::topic_name::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use kafka_protocol::error::ResponseError;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_replication::BrokerId;
 
-/// Consumer groups and committed offsets.
-pub const CONSUMER_OFFSETS: &str = "__consumer_offsets";
-/// Transactions.
-pub const TRANSACTION_STATE: &str = "__transaction_state";
-
 /// How long a creation waits for leaders; clients ask again anyway.
 const CREATE_WAIT: Duration = Duration::from_secs(3);
-
-/// Whether clients may neither write to the topic nor delete it.
-pub fn is_internal(name: &str) -> bool {
-    name == CONSUMER_OFFSETS || name == TRANSACTION_STATE
-}
 
 /// Whether first brokers are still to register; one that has left the cluster is not waited for.
 fn is_forming(image: &MetadataImage, mut seeds: impl Iterator<Item = BrokerId>) -> bool {

@@ -1,6 +1,6 @@
 //! The partitions that consumer groups have assigned to their members.
 
-use crate::broker::Broker;
+use super::Collector;
 use crate::coordinator::group::streams::describe::Description;
 use crate::coordinator::group::{Answer, Request};
 use crate::coordinator::{Malformed, Reader};
@@ -9,12 +9,12 @@ use crate::coordinator::{Malformed, Reader};
 pub type Assignment = Vec<(String, Vec<i32>)>;
 
 /// The assignment of each group with members in one partition of `__consumer_offsets`.
-pub async fn of_shard(broker: &Broker, shard: i32) -> Vec<(String, Assignment)> {
+pub async fn of_shard(collector: &Collector, shard: i32) -> Vec<(String, Assignment)> {
     let list = Request::List {
         states: Vec::new(),
         types: Vec::new(),
     };
-    let Ok(Answer::Listed(groups)) = broker.groups.call_partition(shard, list).await else {
+    let Ok(Answer::Listed(groups)) = collector.groups.call_partition(shard, list).await else {
         return Vec::new();
     };
     let mut all = Vec::new();
@@ -27,7 +27,7 @@ pub async fn of_shard(broker: &Broker, shard: i32) -> Vec<(String, Assignment)> 
             "streams" => Request::StreamsDescribe(id),
             _ => continue,
         };
-        if let Ok(answer) = broker.groups.call_partition(shard, describe).await {
+        if let Ok(answer) = collector.groups.call_partition(shard, describe).await {
             all.push((group.id, of(answer)));
         }
     }

@@ -1,14 +1,14 @@
 //! The cluster from the memory of its brokers: what this one knows of all, and what each says of
 //! itself.
 
+use super::Collector;
 use super::told::{self, NAMED_MAX};
 use crate::blocking::blocking;
-use crate::broker::Broker;
-use crate::coordinator::topic::is_internal;
 use crate::metadata::BrokerMeta;
 use crate::peer_calls::{
     self, AskFigures, FiguresAsked, PeerCall, ToldFigures, ToldSeries, TopicIndex,
 };
+use crate::topic_name::is_internal;
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -47,13 +47,13 @@ pub struct BrokerState {
 }
 
 /// Looks here, and asks all brokers.
-pub async fn look(broker: &Broker) -> ClusterState {
-    let mut state = blocking(|| known_here(broker));
+pub async fn look(collector: &Collector) -> ClusterState {
+    let mut state = blocking(|| known_here(collector));
     let asked = state.brokers.iter().map(|other| async {
         if other.trouble.is_some() {
             return None;
         }
-        ask(broker, other.meta.id, FiguresAsked::Broker(())).await
+        ask(collector, other.meta.id, FiguresAsked::Broker(())).await
     });
     let told = join_all(asked).await;
     for (other, told) in state.brokers.iter_mut().zip(told) {
@@ -63,27 +63,27 @@ pub async fn look(broker: &Broker) -> ClusterState {
 }
 
 /// Asks this broker or another one.
-async fn ask(broker: &Broker, of: BrokerId, asked: FiguresAsked) -> Option<ToldFigures> {
+async fn ask(collector: &Collector, of: BrokerId, asked: FiguresAsked) -> Option<ToldFigures> {
     let asked = AskFigures { asked: Some(asked) };
-    if of == broker.cluster.id {
-        return Some(told::answer(broker, asked));
+    if of == collector.cluster.id {
+        return Some(told::answer(collector, asked));
     }
     let call = PeerCall::AskFigures(asked);
-    let reply = peer_calls::ask(&broker.cluster, of, call, CALL_LIMIT).await;
+    let reply = peer_calls::ask(&collector.cluster, of, call, CALL_LIMIT).await;
     reply.ok()?.figures
 }
 
 /// What all living brokers answer.
-pub async fn ask_all(broker: &Broker, asked: &FiguresAsked) -> Vec<(BrokerId, ToldFigures)> {
-    let alive = broker.cluster.node.alive_brokers().into_iter();
-    let asked = alive.map(|id| async move { Some((id, ask(broker, id, asked.clone()).await?)) });
+pub async fn ask_all(collector: &Collector, asked: &FiguresAsked) -> Vec<(BrokerId, ToldFigures)> {
+    let alive = collector.cluster.node.alive_brokers().into_iter();
+    let asked = alive.map(|id| async move { Some((id, ask(collector, id, asked.clone()).await?)) });
     join_all(asked).await.into_iter().flatten().collect()
 }
 
 /// The series that brokers have of one topic or group, by what they show.
-pub async fn series(broker: &Broker, asked: &FiguresAsked) -> BTreeMap<i32, Vec<ToldSeries>> {
+pub async fn series(collector: &Collector, asked: &FiguresAsked) -> BTreeMap<i32, Vec<ToldSeries>> {
     let mut all: BTreeMap<i32, Vec<ToldSeries>> = BTreeMap::new();
-    for (_, told) in ask_all(broker, asked).await {
+    for (_, told) in ask_all(collector, asked).await {
         for series in told.series {
             all.entry(series.figure).or_default().push(series);
         }
@@ -91,8 +91,8 @@ pub async fn series(broker: &Broker, asked: &FiguresAsked) -> BTreeMap<i32, Vec<
     all
 }
 
-fn known_here(broker: &Broker) -> ClusterState {
-    let cluster = &broker.cluster;
+fn known_here(collector: &Collector) -> ClusterState {
+    let cluster = &collector.cluster;
     let (node, image) = (&cluster.node, cluster.metadata.load());
     let (in_maintenance, leaving) = (image.in_maintenance(), image.leaving());
     let brokers = image.brokers.values().map(|meta| BrokerState {

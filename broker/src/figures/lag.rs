@@ -1,7 +1,7 @@
 //! How far behind groups are whose offsets this broker keeps.
 
+use super::Collector;
 use super::assignments;
-use crate::broker::Broker;
 use crate::coordinator::group::{Answer, GroupProgress, Request};
 use crate::metadata::MetadataImage;
 use crate::peer_calls::{self, AskFigures, FiguresAsked, PeerCall, ReplicasAsked};
@@ -20,31 +20,34 @@ type Positions = HashMap<GroupId, Option<i64>>;
 
 /// The lag of each group, as `tidelog group describe` counts it: the records after the committed
 /// offset, and all records of an assigned partition without one.
-pub async fn of_groups(broker: &Broker) -> HashMap<String, i64> {
-    let (shards, _) = broker.groups.led();
-    let image = broker.cluster.metadata.load_full();
+pub async fn of_groups(collector: &Collector) -> HashMap<String, i64> {
+    let (shards, _) = collector.groups.led();
+    let image = collector.cluster.metadata.load_full();
     let each = shards
         .into_iter()
-        .map(|shard| of_shard(broker, &image, shard));
+        .map(|shard| of_shard(collector, &image, shard));
     let groups: Vec<_> = join_all(each).await.into_iter().flatten().collect();
     let partitions = groups.iter().flat_map(|(_, positions)| positions.keys());
-    let ranges = ranges(broker, partitions.copied().collect()).await;
+    let ranges = ranges(collector, partitions.copied().collect()).await;
     let lags = groups.into_iter();
     lags.map(|(group, positions)| (group, lag(&positions, &ranges)))
         .collect()
 }
 
 async fn of_shard(
-    broker: &Broker,
+    collector: &Collector,
     image: &MetadataImage,
     shard: i32,
 ) -> HashMap<String, Positions> {
     let mut groups: HashMap<String, Positions> = HashMap::new();
-    let progress = broker.groups.call_partition(shard, Request::Progress).await;
+    let progress = collector
+        .groups
+        .call_partition(shard, Request::Progress)
+        .await;
     let Ok(Answer::Progress(progress)) = progress else {
         return groups;
     };
-    for (group, assignment) in assignments::of_shard(broker, shard).await {
+    for (group, assignment) in assignments::of_shard(collector, shard).await {
         let positions = groups.entry(group).or_default();
         for (topic, indexes) in assignment {
             let partitions = indexes.into_iter().filter_map(|i| find(image, &topic, i));
@@ -78,8 +81,11 @@ fn lag(positions: &Positions, ranges: &HashMap<GroupId, Range<i64>>) -> i64 {
 }
 
 /// The offsets of partitions, from their replicas here or else from their leaders.
-async fn ranges(broker: &Broker, partitions: HashSet<GroupId>) -> HashMap<GroupId, Range<i64>> {
-    let node = &broker.cluster.node;
+async fn ranges(
+    collector: &Collector,
+    partitions: HashSet<GroupId>,
+) -> HashMap<GroupId, Range<i64>> {
+    let node = &collector.cluster.node;
     let mut ranges = HashMap::new();
     let mut elsewhere: HashMap<BrokerId, Vec<GroupId>> = HashMap::new();
     for group in partitions {
@@ -96,7 +102,7 @@ async fn ranges(broker: &Broker, partitions: HashSet<GroupId>) -> HashMap<GroupI
             groups: groups.collect(),
         });
         let call = PeerCall::AskFigures(AskFigures { asked: Some(asked) });
-        let reply = peer_calls::ask(&broker.cluster, leader, call, CALL_LIMIT).await;
+        let reply = peer_calls::ask(&collector.cluster, leader, call, CALL_LIMIT).await;
         reply.ok().and_then(|reply| reply.figures)
     });
     for told in join_all(asked).await.into_iter().flatten() {

@@ -16,12 +16,17 @@ mod times;
 pub mod told;
 
 use crate::clock::now_ms;
+use crate::cluster::Cluster;
+use crate::coordinator::Coordinator;
+use crate::coordinator::group::GroupShard;
 use crate::metadata::MetadataImage;
 use crate::peer_calls::{ToldLag, ToldSeries, ToldTraffic};
+use crate::shares::Shares;
 use leading::Leading;
 use parking_lot::Mutex;
 use ring::{Ring, STEP_MS};
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use times::Times;
@@ -85,6 +90,15 @@ impl Counts {
         self.bytes_read.fetch_add(bytes, Ordering::Relaxed);
         self.fetched.note(took);
     }
+}
+
+/// The recorded statistics, and the parts of the broker that they are sampled from.
+pub struct Collector {
+    pub cluster: Arc<Cluster>,
+    pub groups: Arc<Coordinator<GroupShard>>,
+    pub shares: Arc<Shares>,
+    pub counts: Arc<Counts>,
+    pub history: Figures,
 }
 
 /// The memory of a broker.

@@ -1,13 +1,13 @@
 //! One look every ten seconds.
 
+use super::Collector;
 use super::ring::STEP_MS;
 use super::{FIRST, Figure, Memory, lag};
 use crate::blocking::blocking;
-use crate::broker::Broker;
 use crate::clock::now_ms;
 use crate::cluster::Cluster;
-use crate::coordinator::topic::is_internal;
 use crate::peer_calls::ToldLag;
+use crate::topic_name::is_internal;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -21,22 +21,22 @@ use uuid::Uuid;
 const OPEN_POLL: Duration = Duration::from_millis(200);
 
 /// Looks until `stop`.
-pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
+pub async fn run(collector: Arc<Collector>, mut stop: watch::Receiver<bool>) {
     // What is opened later is new.
-    while broker.cluster.opened_index.load(Ordering::Acquire) == 0 {
+    while collector.cluster.opened_index.load(Ordering::Acquire) == 0 {
         tokio::select! {
             () = tokio::time::sleep(OPEN_POLL) => {}
             _ = stop.wait_for(|s| *s) => return,
         }
     }
-    let mut last = Last::of(&broker);
+    let mut last = Last::of(&collector);
     loop {
         let until_next = STEP_MS - now_ms().rem_euclid(STEP_MS);
         tokio::select! {
             () = tokio::time::sleep(Duration::from_millis(until_next.unsigned_abs())) => {}
             _ = stop.wait_for(|s| *s) => return,
         }
-        look(&broker, &mut last).await;
+        look(&collector, &mut last).await;
     }
 }
 
@@ -77,27 +77,27 @@ impl Seen {
 }
 
 impl Last {
-    fn of(broker: &Broker) -> Last {
-        let replicas = blocking(|| Replicas::look(&broker.cluster, None));
+    fn of(collector: &Collector) -> Last {
+        let replicas = blocking(|| Replicas::look(&collector.cluster, None));
         Last {
             at: Instant::now(),
-            counted: counted(broker),
+            counted: counted(collector),
             replicas: replicas.seen,
         }
     }
 }
 
-fn counted(broker: &Broker) -> [u64; 3] {
-    let counts = &broker.metrics.counts;
+fn counted(collector: &Collector) -> [u64; 3] {
+    let counts = &collector.counts;
     let counted = [&counts.requests, &counts.records_read, &counts.bytes_read];
     counted.map(|count| count.load(Ordering::Relaxed))
 }
 
-async fn look(broker: &Arc<Broker>, last: &mut Last) {
-    let replicas = blocking(|| Replicas::look(&broker.cluster, Some(&last.replicas)));
+async fn look(collector: &Arc<Collector>, last: &mut Last) {
+    let replicas = blocking(|| Replicas::look(&collector.cluster, Some(&last.replicas)));
     let step = now_ms().div_euclid(STEP_MS);
     let seconds = last.at.elapsed().as_secs_f32().max(0.001);
-    let now = counted(broker);
+    let now = counted(collector);
     let rate = |n: usize| now[n].wrapping_sub(last.counted[n]) as f32 / seconds;
     let mut figures = vec![
         (Figure::Requests, rate(0)),
@@ -111,7 +111,7 @@ async fn look(broker: &Arc<Broker>, last: &mut Last) {
         written.fold((0, 0), |all, one| (all.0 + one.records, all.1 + one.bytes));
     figures.push((Figure::RecordsWritten, records as f32 / seconds));
     figures.push((Figure::BytesWritten, bytes as f32 / seconds));
-    let counts = &broker.metrics.counts;
+    let counts = &collector.counts;
     let [half, most] = counts.produced.take().unwrap_or([f32::NAN; 2]);
     figures.extend([(Figure::ProduceP50, half), (Figure::ProduceP99, most)]);
     let [half, most] = counts.fetched.take().unwrap_or([f32::NAN; 2]);
@@ -121,10 +121,10 @@ async fn look(broker: &Arc<Broker>, last: &mut Last) {
         counted: now,
         replicas: replicas.seen,
     };
-    let lags = lag::of_groups(broker).await;
+    let lags = lag::of_groups(collector).await;
     figures.push((Figure::Lag, lags.values().sum::<i64>() as f32));
-    let depths = blocking(|| queue_depths(broker));
-    let mut memory = broker.figures.memory.lock();
+    let depths = blocking(|| queue_depths(collector));
+    let mut memory = collector.history.memory.lock();
     for (figure, value) in figures {
         memory.own.entry(figure).or_default().push(step, value);
     }
@@ -133,9 +133,9 @@ async fn look(broker: &Arc<Broker>, last: &mut Last) {
     memory.queues.push(step, &depths);
 }
 
-fn queue_depths(broker: &Broker) -> HashMap<String, [f32; 1]> {
+fn queue_depths(collector: &Collector) -> HashMap<String, [f32; 1]> {
     let mut depths: HashMap<String, [f32; 1]> = HashMap::new();
-    for (source, status) in broker.shares.statuses() {
+    for (source, status) in collector.shares.statuses() {
         depths.entry(source.group).or_default()[0] += status.lag as f32;
     }
     depths

@@ -1,7 +1,7 @@
 //! What a broker tells others of its figures.
 
+use super::Collector;
 use crate::blocking::blocking;
-use crate::broker::Broker;
 use crate::cluster::Cluster;
 use crate::health::Health;
 use crate::peer_calls::{
@@ -14,39 +14,39 @@ use tidelog_replication::GroupId;
 pub const NAMED_MAX: usize = 20;
 
 /// Answers another broker, or this one.
-pub fn answer(broker: &Broker, asked: AskFigures) -> ToldFigures {
+pub fn answer(collector: &Collector, asked: AskFigures) -> ToldFigures {
     match asked.asked {
-        Some(FiguresAsked::Broker(())) => of_broker(broker),
+        Some(FiguresAsked::Broker(())) => of_broker(collector),
         Some(FiguresAsked::Topic(name)) => {
-            let image = broker.cluster.metadata.load();
+            let image = collector.cluster.metadata.load();
             let id = image.topic(&name).map(|topic| topic.id);
             ToldFigures {
-                series: id.map_or_else(Vec::new, |id| broker.figures.of_topic(id)),
+                series: id.map_or_else(Vec::new, |id| collector.history.of_topic(id)),
                 ..ToldFigures::default()
             }
         }
         Some(FiguresAsked::Group(name)) => ToldFigures {
-            series: broker.figures.of_group(&name),
+            series: collector.history.of_group(&name),
             ..ToldFigures::default()
         },
         Some(FiguresAsked::Replicas(asked)) => ToldFigures {
-            replicas: replicas(&broker.cluster, &asked),
+            replicas: replicas(&collector.cluster, &asked),
             ..ToldFigures::default()
         },
         None => ToldFigures::default(),
     }
 }
 
-fn of_broker(broker: &Broker) -> ToldFigures {
-    let cluster = &broker.cluster;
+fn of_broker(collector: &Collector) -> ToldFigures {
+    let cluster = &collector.cluster;
     // Of thousands of partitions it takes a while.
     let health = blocking(|| Health::of(cluster));
     let partitions = health.partitions;
     let (disk_total_bytes, disk_free_bytes) = cluster.disk_space();
-    let (busiest, latest) = broker.figures.first(&cluster.metadata.load());
+    let (busiest, latest) = collector.history.first(&cluster.metadata.load());
     ToldFigures {
         version: env!("CARGO_PKG_VERSION").to_owned(),
-        started_ms: broker.figures.started_ms,
+        started_ms: collector.history.started_ms,
         stored_bytes: cluster
             .node
             .partitions()
@@ -60,17 +60,17 @@ fn of_broker(broker: &Broker) -> ToldFigures {
         behind: partitions.behind,
         first_behind: partitions.first_behind,
         alone: partitions.alone,
-        series: broker.figures.series(),
+        series: collector.history.series(),
         busiest,
         latest,
-        stuck: stuck(broker),
+        stuck: stuck(collector),
         replicas: Vec::new(),
     }
 }
 
-fn stuck(broker: &Broker) -> Vec<ToldStuck> {
-    let image = broker.cluster.metadata.load();
-    let stuck = broker.shares.dead_letters.stuck().into_iter();
+fn stuck(collector: &Collector) -> Vec<ToldStuck> {
+    let image = collector.cluster.metadata.load();
+    let stuck = collector.shares.dead_letters.stuck().into_iter();
     let stuck = stuck.filter_map(|(source, stuck)| {
         Some(ToldStuck {
             at: Some(TopicIndex {

@@ -1,9 +1,9 @@
 //! What pages show of the cluster and of the last hour, to those who may see it.
 
 use super::{FrontEnd, User};
+use crate::acl::{CLUSTER, Operation, Resource};
 use crate::figures::cluster::{self, ClusterState};
 use crate::peer_calls::{FiguresAsked, ReplicasAsked, ToldReplica, ToldSeries, TopicIndex};
-use crate::security::{CLUSTER, Operation, Resource};
 use std::collections::{BTreeMap, HashMap};
 use tidelog_replication::BrokerId;
 

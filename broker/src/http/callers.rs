@@ -1,8 +1,8 @@
 //! Connections to the port for HTTP. With TLS there, it takes plain text as well: whoever asks
 //! whether the broker is well need not have certificates.
 
+use crate::acl::Principal;
 use crate::listeners::tls::Tls;
-use crate::security::Principal;
 use std::net::SocketAddr;
 use tidelog_net::Stream;
 use tidelog_net::tls::HANDSHAKE;

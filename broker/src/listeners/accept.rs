@@ -3,10 +3,10 @@
 use super::admission::Limits;
 use super::listener::Bound;
 use super::session::Session;
+use crate::acl::Principal;
 use crate::cluster::Cluster;
 use crate::config::connections::allowed;
 use crate::quotas::{Arrival, Ledger};
-use crate::security::Principal;
 use futures_util::future::join_all;
 use std::sync::Arc;
 use std::time::Duration;

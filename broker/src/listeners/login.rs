@@ -3,11 +3,12 @@
 //! A login may hold for a while only. Until its end the client logs in again on the same connection
 //! (KIP-368), as the same user and by the same mechanism.
 
+use crate::acl::Principal;
+use crate::config::Mechanism;
 use crate::config::login::LoginSettings;
 use crate::config::{BrokerConfig, ConfigError};
-use crate::security::Principal;
 use crate::security::bearer::Bearers;
-use crate::security::sasl::{Exchange, Mechanism, Proof};
+use crate::security::sasl::{Exchange, Proof};
 use parking_lot::Mutex;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -2,7 +2,7 @@
 
 use super::listener::Listener;
 use super::login::Login;
-use crate::security::Principal;
+use crate::acl::Principal;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};

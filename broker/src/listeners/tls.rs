@@ -10,11 +10,11 @@ mod stores;
 
 pub use stores::Unusable;
 
+use crate::acl::Principal;
 use crate::background::in_background;
 use crate::config::ports::PeerTls as Mode;
 use crate::config::tls::TlsSettings;
 use crate::config::{BrokerConfig, ConfigError, HTTP, PEERS};
-use crate::security::Principal;
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use reload::Reloader;

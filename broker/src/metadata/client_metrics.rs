@@ -6,13 +6,11 @@
 //! while a cluster is upgraded, and outlast a broker that goes back to its old build.
 
 use super::MetadataImage;
-use super::changes::{Refused, alter_configs};
-use crate::cluster::Cluster;
 use std::collections::BTreeMap;
 use tidelog_replication::BrokerId;
 
 /// No broker has a negative id. The number is Kafka's for this type of resource.
-const KEEPER: BrokerId = BrokerId(-16);
+pub(crate) const KEEPER: BrokerId = BrokerId(-16);
 
 /// Settings of a subscription.
 pub type Settings = BTreeMap<String, String>;
@@ -36,17 +34,6 @@ impl MetadataImage {
         }
         all
     }
-}
-
-/// Sets or, with `None`, takes back settings of a subscription.
-pub async fn alter(
-    cluster: &Cluster,
-    name: &str,
-    changes: BTreeMap<String, Option<String>>,
-) -> Result<(), Refused> {
-    let changes = changes.into_iter();
-    let changes = changes.map(|(setting, value)| (format!("{setting}/{name}"), value));
-    alter_configs(cluster, None, Some(KEEPER), changes.collect()).await
 }
 
 #[cfg(test)]

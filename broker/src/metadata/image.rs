@@ -4,18 +4,12 @@ use super::access::Access;
 use super::deleted::Deleted;
 use super::features::Known;
 use super::version::FIRST_WITH_SPREADING;
-use crate::config::Endpoint;
-use crate::config::table::broker_name;
+use crate::config::{BrokerConfigs, DECOMMISSION, Endpoint, MAINTENANCE};
 use crate::sorted::Sorted;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidelog_replication::{BrokerId, GroupId};
 use uuid::Uuid;
-
-/// The setting of one broker that keeps leadership away from it.
-pub const MAINTENANCE: &str = broker_name("broker.maintenance");
-/// The setting of one broker that moves all replicas away from it.
-pub const DECOMMISSION: &str = broker_name("broker.decommission");
 
 /// A registered broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -141,7 +135,7 @@ pub struct MetadataImage {
     /// Name by topic id.
     pub topic_names: Sorted<Uuid, String>,
     /// Dynamic broker configs; `None` is the cluster-wide default entry.
-    pub broker_configs: BTreeMap<Option<BrokerId>, BTreeMap<String, String>>,
+    pub broker_configs: BrokerConfigs,
     /// Explicit configs of consumer groups, by group id. The group itself need not exist.
     pub group_configs: BTreeMap<String, BTreeMap<String, String>>,
     /// Levels of features that were set; see [`MetadataImage::feature_level`].

@@ -8,9 +8,10 @@ use super::command::{
 };
 use super::deleted::Deleted;
 use super::features;
-use super::image::{DECOMMISSION, MetadataImage, Topic};
+use super::image::{MetadataImage, Topic};
 use super::reassign;
 use super::version::{self, Read};
+use crate::config::DECOMMISSION;
 use crate::config::table::broker_name;
 use arc_swap::ArcSwap;
 use bytes::Bytes;

@@ -10,20 +10,14 @@
 //! may use, and [`version`] is that of the metadata themselves.
 
 pub mod access;
-pub mod changes;
 pub mod client_metrics;
 pub mod command;
 mod deleted;
 pub mod features;
-pub mod first_user;
 pub mod image;
 pub mod machine;
-pub mod members;
 pub mod placement;
-pub mod quorum;
 pub mod reassign;
-pub mod reconcile;
-pub mod registration;
 pub mod version;
 
 pub use image::{BrokerMeta, MetadataImage, PartitionMeta, Topic};

@@ -2,16 +2,6 @@
 //! it is asked for.
 
 pub(crate) mod label;
-mod login;
-mod numbers;
-pub mod page;
-mod process;
-mod quotas;
-mod records;
-mod shares;
-#[cfg(test)]
-mod tests;
-mod tls;
 
 use crate::figures::Counts;
 use prometheus_client::encoding::{EncodeLabelSet, text::encode};
@@ -19,6 +9,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Upper bounds of request latency buckets, in seconds.
@@ -39,7 +30,7 @@ pub struct Metrics {
     bytes_in: Counter,
     bytes_out: Counter,
     /// What [`crate::figures`] are made of.
-    pub counts: Counts,
+    pub counts: Arc<Counts>,
 }
 
 impl Default for Metrics {
@@ -68,7 +59,7 @@ impl Metrics {
             latency,
             bytes_in,
             bytes_out,
-            counts: Counts::default(),
+            counts: Arc::default(),
         }
     }
 

@@ -2,9 +2,5 @@
 //! them back, [`find`] says what is here. Their errors are their own; each protocol has words for
 //! them.
 
-pub mod decompression;
 pub mod find;
-mod ordering;
-pub mod produce;
 pub mod read;
-mod validation;

@@ -4,7 +4,6 @@
 //! Not over the Kafka protocol: that stream is there, reconnects by itself, knows who is at its
 //! other end, and needs no rights that clients could have as well.
 
-pub mod answers;
 mod figures;
 mod messages;
 mod queues;

@@ -3,7 +3,7 @@
 use super::account::Account;
 use super::ledger::{Beyond, Charged, Ledger};
 use super::quota::Quota;
-use crate::security::Principal;
+use crate::acl::Principal;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

@@ -1,10 +1,10 @@
 //! Decides what a client may do: by the super users of the settings and the rules in the metadata,
 //! as Kafka's `StandardAuthorizer` does.
 
-use super::principal::Principal;
-use super::rights::{Operation, Resource};
-use super::rule::{Pattern, Rule};
-use super::rule_index::{RuleIndex, Rules, Verdict};
+use crate::acl::principal::Principal;
+use crate::acl::rights::{Operation, Resource};
+use crate::acl::rule::{Pattern, Rule};
+use crate::acl::rule_index::{RuleIndex, Rules, Verdict};
 use crate::config::BrokerConfig;
 use crate::metadata::MetadataImage;
 use arc_swap::ArcSwap;

@@ -13,16 +13,17 @@
 //! queues that are in memory, `beginning` says where a group's first one begins, `delay` how long it
 //! waits for new records, and `isolation` separates records that may crash a consumer. What is given up becomes one of the [`dead_letters`].
 
-mod beginning;
 pub mod dead_letters;
 mod delay;
+pub mod forget;
 mod in_hand;
 mod isolation;
+pub mod leaders;
 mod opening;
 mod queue;
 pub mod sessions;
 
-pub use beginning::Beginning;
+use crate::config::Beginning;
 pub use opening::COMMITTED_WITHIN;
 pub use queue::{
     AcknowledgeType, Acknowledgement, Acquired, AcquiredRange, Appetite, Committed, Dead, Given,
@@ -34,11 +35,12 @@ use crate::cluster::Cluster;
 use crate::coordinator::Coordinator;
 use crate::coordinator::group::GroupShard;
 use crate::coordinator::group::share::begins_at_zero;
-use crate::coordinator::topic::{CONSUMER_OFFSETS, ensure};
+use crate::coordinator::topic::ensure;
 use crate::metadata::Topic;
 use crate::metadata::features::SHARE_VERSION;
 use crate::metadata::version::FIRST_WITH_SHARES;
 use crate::partitions::find::{Found, PartitionError, find_led};
+use crate::topic_name::CONSUMER_OFFSETS;
 use dead_letters::{DeadLetters, Source};
 use kafka_protocol::error::ResponseError;
 use opening::Slot;

@@ -3,7 +3,7 @@
 use super::*;
 use crate::RunningBroker;
 use crate::config::BrokerConfig;
-use crate::metadata::changes::{NewTopic, create_topic};
+use crate::controller::changes::{NewTopic, create_topic};
 use futures_util::FutureExt as _;
 use std::time::Duration;
 use tempfile::TempDir;

@@ -2,12 +2,10 @@
 
 use super::sampler::Sampler;
 use crate::metadata::Topic;
-use crate::partitions::produce::ProduceError;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
-use tidelog_replication::{Appended, ProposeError};
 use tidelog_storage::batch::BatchHeader;
 use tidelog_storage::log::Slice;
 use uuid::Uuid;
@@ -136,34 +134,11 @@ impl StepKind {
 }
 
 impl Decision {
-    pub fn note(&self, outcome: &Result<Appended, ProduceError>) {
-        let outcome = match outcome {
-            Ok(appended) => Ok(appended.base_offset),
-            Err(error) => Err(Failure {
-                class: class(error),
-                reason: error.to_string(),
-            }),
-        };
+    pub fn note(&self, outcome: Result<i64, Failure>) {
         let _ = self.0.set((Instant::now(), outcome));
     }
 
     pub fn get(&self) -> Option<&(Instant, Result<i64, Failure>)> {
         self.0.get()
-    }
-}
-
-/// Few words, as they are counted and searched for.
-fn class(error: &ProduceError) -> &'static str {
-    match error {
-        ProduceError::Proposal(error) => match error {
-            ProposeError::NotLeader { .. } => "not_leader",
-            ProposeError::OutcomeUnknown => "leadership_lost",
-            ProposeError::Rejected(_) => "producer_refused",
-            ProposeError::Timeout => "timeout",
-            ProposeError::Storage(_) => "storage",
-            ProposeError::Stopped => "stopped",
-        },
-        ProduceError::Unconfirmed(_) => "transaction_unconfirmed",
-        _ => "_OTHER",
     }
 }

@@ -1,7 +1,7 @@
 use super::otlp::{Code, Export, Exported, PartialSuccess};
 use super::*;
 use crate::metadata::Topic;
-use crate::partitions::produce::ProduceError;
+use crate::produce::ProduceError;
 use crate::telemetry::otlp::{KeyValue, Value};
 use bytes::Bytes;
 use prost::Message as _;

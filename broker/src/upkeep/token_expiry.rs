@@ -3,8 +3,8 @@
 
 use crate::clock::now_ms;
 use crate::cluster::Cluster;
+use crate::controller::changes::propose;
 use crate::metadata::access::tokens::AlterTokens;
-use crate::metadata::changes::propose;
 use crate::metadata::command::Command;
 use std::sync::Arc;
 use std::time::Duration;

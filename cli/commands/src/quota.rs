@@ -7,8 +7,8 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 use std::io::Write;
 use std::net::IpAddr;
-use tidelog_values::quota::{percentage, positive, rate, size, whole};
 use tidelog_client::{Admin, QuotaEntity, QuotaName};
+use tidelog_values::quota::{percentage, positive, rate, size, whole};
 
 /// Kafka's names of the limits, in the order of the columns.
 const LIMITS: [&str; 5] = [

@@ -5,8 +5,8 @@ use anyhow::{Result, bail};
 use clap::Args;
 use serde_json::{Value, json};
 use std::io::Write;
-use tidelog_values::units::plain_number;
 use tidelog_client::{Admin, ConfigChange, ConfigResource, ConfigSource};
+use tidelog_values::units::plain_number;
 
 /// A setting with its new value, from `NAME=VALUE`.
 #[derive(Debug, Clone, PartialEq, Eq)]

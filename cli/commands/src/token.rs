@@ -10,8 +10,8 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 use std::io::Write;
 use std::time::Duration;
-use tidelog_values::date_time::rfc3339;
 use tidelog_client::{Admin, DelegationToken, NewDelegationToken};
+use tidelog_values::date_time::rfc3339;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  tidelog token create --sasl-user ann\n  \

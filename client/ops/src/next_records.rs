@@ -2,10 +2,10 @@
 
 use crate::reader::Reader;
 use crate::{ends, queue};
-use tidelog_values::date_time::now_ms;
 use tidelog_client::{
     Admin, ConsumerRecord, QueueRecords, Result, ShareGroupProgress, StartPosition,
 };
+use tidelog_values::date_time::now_ms;
 
 /// The header with the queue that a copy is for.
 const COPY_FOR: &str = "__dlq.redrive.group";

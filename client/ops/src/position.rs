@@ -1,9 +1,9 @@
 //! Places in a partition as people name them, for the client.
 
 use crate::Offsets;
+use tidelog_client::{Admin, Consumer, Result, StartPosition, TopicPartition};
 use tidelog_values::date_time::{self, now_ms};
 use tidelog_values::position::{Place, place};
-use tidelog_client::{Admin, Consumer, Result, StartPosition, TopicPartition};
 
 /// Offsets from here on, and below the next power of ten, are the milliseconds of the years 2001 to
 /// 2286.

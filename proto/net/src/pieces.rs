@@ -37,7 +37,9 @@ impl WriteHalf {
                     send_file(write.as_ref(), piece).await?
                 }
                 (_, WriteHalf::Tcp(write)) => {
-                    let in_memory = pieces[first..].iter().take_while(|&p| !is_sent_from_file(p));
+                    let in_memory = pieces[first..]
+                        .iter()
+                        .take_while(|&p| !is_sent_from_file(p));
                     let slices: Vec<IoSlice<'_>> = in_memory
                         .take(SLICES_MAX)
                         .map(|p| IoSlice::new(p))

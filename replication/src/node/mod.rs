@@ -4,36 +4,39 @@
 //! replicas, `checkpoints` makes what they have applied durable; what the tasks share is in `shared`.
 //! Here is what the broker asks a node and tells it.
 
-mod checkpoints;
-mod config;
-mod load;
+pub mod calls;
+mod confirm;
+pub mod disk_space;
+pub mod elect;
+pub mod in_sync;
+pub mod incoming;
+pub mod membership;
+pub mod metadata_group;
 mod metrics;
+pub mod quorum;
 mod replicas;
-mod shared;
 mod start;
 
-pub(crate) use checkpoints::{checkpoint_durably, end_after_failed_sync};
-pub use config::{LeaderInfo, MetadataMachine, NodeConfig, PeerAddress};
+use crate::config::{NodeConfig, PeerAddress};
+use crate::group::leaders::LeaderInfo;
+use crate::ids::METADATA_GROUP;
+use crate::registry::NodeShared;
 pub use metrics::NodeMetrics;
 pub(crate) use replicas::{malformed, start_group, take_recovered};
-pub use shared::NodeShared;
 
-use crate::disk_space::DiskSpace;
 use crate::group::{Group, GroupContext};
 use crate::host::Host;
 use crate::ids::BrokerId;
 use crate::partition::Partition;
-use crate::quorum::QuorumTimes;
 use crate::transport::Handler;
+use disk_space::DiskSpace;
 use parking_lot::Mutex;
+use quorum::QuorumTimes;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tidelog_storage::ids::GroupId;
 use tokio::sync::watch;
-
-/// The metadata group's id.
-pub const METADATA_GROUP: GroupId = GroupId(0);
 
 /// One broker's replication.
 pub struct Node {

@@ -1,18 +1,19 @@
 //! The replicas a node has: opened, recovered from the journal, removed.
 
 use super::Node;
-use super::shared::NodeShared;
 use crate::boxed;
-use crate::coming::Coming;
 use crate::error::ReplicationError;
+use crate::group::coming::Coming;
+use crate::group::guard::Guard;
+use crate::group::lease::COUNTED_ON;
+use crate::group::log_store::GroupLog;
+use crate::group::state_machine::{GroupMachine, Machine, decode_group_state};
 use crate::group::{Group, GroupContext, GroupReplicas};
-use crate::lease::COUNTED_ON;
-use crate::log_store::GroupLog;
 use crate::partition::{Partition, PartitionSpec};
 use crate::raft::members::GroupMembership;
-use crate::rebuild::{self, Guard};
-use crate::state_machine::{GroupMachine, Machine, decode_group_state};
-use crate::types::*;
+use crate::raft::types::*;
+use crate::rebuild;
+use crate::registry::NodeShared;
 use bytes::Bytes;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;

@@ -1,8 +1,8 @@
 //! Elections: who stands, and who votes for whom.
 
+use super::types::{LogId, Vote};
 use super::{Answer, Ask, LEASE, Outside, Raft, Role, Then};
 use crate::ids::BrokerId;
-use crate::types::{LogId, Vote};
 use tokio::time::Instant;
 
 /// What a candidate asks the others.

@@ -1,8 +1,8 @@
 //! The follower's part: what a leader sends.
 
 use super::members::GroupMembership;
+use super::types::{LogId, RaftEntry, Vote, end_of};
 use super::{Answer, Outside, Raft, Role, Then};
-use crate::types::{LogId, RaftEntry, Vote, end_of};
 use tokio::time::Instant;
 
 /// Entries from a leader, or only a word of it.

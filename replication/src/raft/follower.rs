@@ -1,7 +1,7 @@
 //! What a leader knows of another replica.
 
+use super::types::LogId;
 use crate::ids::BrokerId;
-use crate::types::LogId;
 use std::collections::VecDeque;
 use tokio::time::Instant;
 

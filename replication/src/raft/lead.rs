@@ -3,9 +3,9 @@
 use super::follow::Append;
 use super::follower::{Follower, Pace};
 use super::members::Change;
+use super::types::{LogId, Payload, RaftEntry, end_of};
 use super::{Answer, Ask, Outside, Raft, Role, Sent, Then};
 use crate::ids::BrokerId;
-use crate::types::{LogId, Payload, RaftEntry, end_of};
 use std::time::Duration;
 use tidelog_storage::defect::Defect;
 use tokio::time::Instant;

@@ -1,7 +1,7 @@
 //! Who takes part in a group, and what a majority of them has.
 
+use super::types::LogId;
 use crate::ids::BrokerId;
-use crate::types::LogId;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

@@ -19,6 +19,7 @@ mod model;
 mod terms;
 #[cfg(test)]
 mod tests;
+pub mod types;
 
 pub use elect::Ballot;
 pub use follow::{Append, CopyOf};
@@ -26,12 +27,12 @@ pub use follower::Follower;
 pub use terms::Terms;
 
 use crate::ids::BrokerId;
-use crate::types::{LogId, RaftEntry, Vote};
 use lead::Lead;
 use members::{GroupMembership, Membership, Memberships};
 use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::time::Instant;
+use types::{LogId, RaftEntry, Vote};
 
 /// For so long after it has heard its leader a replica votes for nobody else, unless that leader asks
 /// it to.
@@ -254,7 +255,7 @@ impl<A> Raft<A> {
     /// Begins the log of a group that has none: with the members that all its founders begin with.
     /// False where there is one, or one is being copied.
     pub fn form(&mut self, founders: &[BrokerId], out: &mut impl Outside<A>) -> bool {
-        use crate::types::Payload;
+        use types::Payload;
         if self.end() > 0 || founders.is_empty() || self.copying.is_some() {
             return false;
         }

@@ -1,6 +1,6 @@
 //! Which term each entry of a log is from.
 
-use crate::types::LogId;
+use super::types::LogId;
 
 /// The terms of a log's entries, as far back as they are known: a run for each term.
 #[derive(Debug, Clone, Default, Hash)]

@@ -1,6 +1,6 @@
 //! When a replica that is catching up has every entry that it may have helped to commit.
 
-use super::survey::Bounds;
+use crate::group::survey::Bounds;
 
 /// The lowest index that a confirmed leader has named as the end of its log.
 ///

@@ -9,13 +9,13 @@
 //! A learner is promoted only after it has caught up. So by the time its vote is needed it is an
 //! ordinary member, even if it has missed the entry that promotes it.
 
-use super::guard::Phase;
 use super::requests::{Reporter, ask_leader, ask_state};
-use super::survey::ReplicaState;
 use crate::group::Group;
+use crate::group::guard::Phase;
+use crate::group::survey::ReplicaState;
 use crate::ids::BrokerId;
-use crate::node::NodeShared;
-use crate::types::{LogId, log_id};
+use crate::raft::types::{LogId, log_id};
+use crate::registry::NodeShared;
 use futures_util::future::join_all;
 use std::time::Duration;
 

@@ -18,26 +18,19 @@
 //!    applied that many entries, it is an ordinary member again.
 
 mod barrier;
-mod guard;
 mod join;
-mod marker;
 mod requests;
-mod survey;
 
-pub use guard::Guard;
-pub use marker::{Rebuild, begin, watch_end};
-pub use survey::ReplicaState;
+pub use crate::group::guard::{Phase, Request};
+pub use crate::group::survey::{Conclusion, Known, Survey};
 #[cfg(test)]
-pub use {
-    barrier::Barrier,
-    guard::{Phase, Request},
-    join::floor_of,
-    survey::{Conclusion, Known, Survey},
-};
+pub use barrier::Barrier;
+pub use join::floor_of;
 
-use crate::detector::leader_lives;
 use crate::group::Group;
-use crate::node::{METADATA_GROUP, NodeShared};
+use crate::ids::METADATA_GROUP;
+use crate::leadership::detector::leader_lives;
+use crate::registry::NodeShared;
 use requests::{Reporter, ask_leader, ask_state};
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,7 +45,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// Takes a replica that is new or lost through the steps that let it take part.
 pub async fn run(shared: Arc<NodeShared>, group: Arc<Group>, mut stop: watch::Receiver<bool>) {
     let steps = async {
-        if group.guard.phase() == guard::Phase::New {
+        if group.guard.phase() == crate::group::guard::Phase::New {
             join::learn_floor(&shared, &group).await;
         }
         if group.guard.is_lost() {
@@ -69,20 +62,20 @@ pub async fn run(shared: Arc<NodeShared>, group: Arc<Group>, mut stop: watch::Re
 struct Rebuilding<'a> {
     shared: &'a NodeShared,
     group: &'a Arc<Group>,
-    survey: survey::Survey,
+    survey: crate::group::survey::Survey,
     reporter: Reporter,
 }
 
 impl<'a> Rebuilding<'a> {
     fn new(shared: &'a NodeShared, group: &'a Arc<Group>) -> Rebuilding<'a> {
         let known = match group.id {
-            METADATA_GROUP => survey::Known::Seeds,
-            _ => survey::Known::Replicas,
+            METADATA_GROUP => crate::group::survey::Known::Seeds,
+            _ => crate::group::survey::Known::Replicas,
         };
         Rebuilding {
             shared,
             group,
-            survey: survey::Survey::new(shared.transport.identity.broker, known),
+            survey: crate::group::survey::Survey::new(shared.transport.identity.broker, known),
             reporter: Reporter::new(group, "still being rebuilt"),
         }
     }
@@ -95,9 +88,11 @@ impl<'a> Rebuilding<'a> {
                 refreshed = Instant::now();
             }
             match self.ask_members(refresh).await {
-                Some(survey::Conclusion::Unformed) => return self.form(),
-                Some(survey::Conclusion::Bounded(bounds)) => return self.catch_up(bounds).await,
-                Some(survey::Conclusion::TooFewIntact) => {
+                Some(crate::group::survey::Conclusion::Unformed) => return self.form(),
+                Some(crate::group::survey::Conclusion::Bounded(bounds)) => {
+                    return self.catch_up(bounds).await;
+                }
+                Some(crate::group::survey::Conclusion::TooFewIntact) => {
                     self.reporter.report("too few voters have kept their state");
                     sleep(CHECK_INTERVAL).await;
                 }
@@ -107,7 +102,7 @@ impl<'a> Rebuilding<'a> {
     }
 
     /// Asks the members that have not responded in this round, or all of them with `refresh`.
-    async fn ask_members(&mut self, refresh: bool) -> Option<survey::Conclusion> {
+    async fn ask_members(&mut self, refresh: bool) -> Option<crate::group::survey::Conclusion> {
         let known = self.group.replicas();
         for member in self.survey.required(&known) {
             if refresh || !self.survey.has_responded(member) {
@@ -122,26 +117,28 @@ impl<'a> Rebuilding<'a> {
 
     /// At most the first entry was lost, of a group that was being formed.
     fn form(&self) {
-        self.group.guard.enter(guard::Phase::Whole);
+        self.group.guard.enter(crate::group::guard::Phase::Whole);
         if self.group.first_founder() == Some(self.shared.transport.identity.broker) {
             self.group.form();
         }
         self.shared.unsettle();
     }
 
-    async fn catch_up(&mut self, mut bounds: survey::Bounds) {
+    async fn catch_up(&mut self, mut bounds: crate::group::survey::Bounds) {
         let (shared, group) = (self.shared, self.group);
         let mut barrier = barrier::Barrier::default();
         let mut asked = Instant::now();
         if let (_, Some(floor)) = group.log.floor() {
             group.log.set_floor(bounds.raise(floor));
         }
-        group.guard.enter(guard::Phase::CatchingUp(bounds));
+        group
+            .guard
+            .enter(crate::group::guard::Phase::CatchingUp(bounds));
         while !group.is_stopping() {
             let (term, applied_end) = (group.term(), group.machine.applied_end());
             // A leader has applied all committed entries when it is ready.
             if barrier.is_passed(bounds, term, applied_end) || group.is_ready_leader() {
-                group.guard.enter(guard::Phase::Whole);
+                group.guard.enter(crate::group::guard::Phase::Whole);
                 tracing::info!(group = group.id.0, "rebuilt from the other replicas");
                 return shared.unsettle();
             }
@@ -151,10 +148,13 @@ impl<'a> Rebuilding<'a> {
             }
             if refresh
                 && (term < bounds.term || !leader_lives(shared, group))
-                && let Some(survey::Conclusion::Bounded(fresh)) = self.ask_members(false).await
+                && let Some(crate::group::survey::Conclusion::Bounded(fresh)) =
+                    self.ask_members(false).await
             {
                 bounds = bounds.lowest(fresh);
-                group.guard.enter(guard::Phase::CatchingUp(bounds));
+                group
+                    .guard
+                    .enter(crate::group::guard::Phase::CatchingUp(bounds));
             }
             if refresh || !barrier.is_known() {
                 match ask_leader(shared, group, &self.possible_leaders()).await {

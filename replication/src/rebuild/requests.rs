@@ -1,9 +1,9 @@
 //! The requests that a replica without state sends to the others.
 
-use super::survey::ReplicaState;
 use crate::group::Group;
+use crate::group::survey::ReplicaState;
 use crate::ids::BrokerId;
-use crate::node::NodeShared;
+use crate::registry::NodeShared;
 use std::time::Duration;
 use tidelog_proto_peer::peer::{self as wire, message::Body};
 use tidelog_storage::ids::GroupId;

@@ -6,30 +6,35 @@
 //! broker is not welcome, [`secure`] encrypts both kinds of connections. The rest of the crate knows
 //! only [`Transport`], [`Handler`] and [`ReplyTo`], so the wire could be another one.
 
+pub mod broker_lease;
 mod bulk;
+mod calls;
+pub mod interruptions;
 mod outbox;
 mod peer;
 mod refusals;
 mod reply;
 mod secure;
 pub mod server;
+pub mod throttle;
 
+pub use calls::Calls;
 pub use peer::{Peer, RequestError};
 use refusals::Refusals;
 pub use reply::ReplyTo;
 use secure::Door;
 pub use secure::{PeerKeys, PeerTls};
 
-use crate::broker_lease::BrokerLeases;
 use crate::host::Host;
 use crate::ids::BrokerId;
-use crate::interruptions::Interruptions;
-use crate::throttle::Throttle;
+use broker_lease::BrokerLeases;
+use interruptions::Interruptions;
 use parking_lot::RwLock;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
+use throttle::Throttle;
 use tidelog_proto_peer::peer::refused::Kind;
 use tidelog_proto_peer::peer::{self as wire, message::Body};
 use tokio::sync::watch;

@@ -1,6 +1,7 @@
 use super::{left_out, slips};
+use crate::cluster::Settings;
 use crate::config::ports::PeerTls;
-use crate::config::{BrokerConfig, Settings, cluster};
+use crate::config::{BrokerConfig, cluster};
 use crate::metadata::MetadataImage;
 
 /// The settings that Kafka 4 is delivered with, for broker and controller in one.

@@ -7,8 +7,8 @@ use super::consumer::heartbeat::Context;
 use super::consumer::records::Change;
 use super::records::{StoredGroup, StoredMember};
 use super::{Ctx, Timer};
+use crate::api_error::Refused;
 use crate::coordinator::Turn;
-use crate::metadata::changes::Refused;
 use kafka_protocol::error::ResponseError;
 
 /// The consumer group a classic group with members becomes. The classic one is left as it is.

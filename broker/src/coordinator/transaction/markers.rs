@@ -5,13 +5,15 @@
 //! holds up no other. It goes on until every partition has its marker: only then may the producer's
 //! next transaction begin, and readers get past this one.
 
+use super::TransactionShard;
 use super::{Answer, Ended, Request};
-use crate::broker::Broker;
 use crate::clock::now_ms;
 use crate::cluster::Cluster;
-use crate::coordinator::topic::CONSUMER_OFFSETS;
+use crate::coordinator::Coordinator;
+use crate::coordinator::group::GroupShard;
 use crate::coordinator::{Marker, group};
 use crate::peer_calls::{self, Outcome, PeerCall, TopicIndex, WriteMarkers};
+use crate::topic_name::CONSUMER_OFFSETS;
 use futures_util::future::join_all;
 use kafka_protocol::error::ResponseError;
 use std::collections::{BTreeMap, HashMap};
@@ -38,21 +40,28 @@ pub struct TxnMarker {
     pub bumped: bool,
 }
 
+/// The parts of the broker that write transaction markers.
+pub struct MarkerWriter {
+    pub cluster: Arc<Cluster>,
+    pub groups: Arc<Coordinator<GroupShard>>,
+    pub transactions: Arc<Coordinator<TransactionShard>>,
+}
+
 /// Sends markers for the transactions coordinated here, until `stop`.
-pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
+pub async fn run(writer: Arc<MarkerWriter>, mut stop: watch::Receiver<bool>) {
     // Dropped with this task, which ends all of them.
     let mut takers = JoinSet::new();
     let mut of_partition = HashMap::new();
     loop {
-        let (led, _) = broker.transactions.led();
+        let (led, _) = writer.transactions.led();
         of_partition.retain(|_, task: &mut tokio::task::AbortHandle| !task.is_finished());
         for partition in led {
             of_partition
                 .entry(partition)
-                .or_insert_with(|| takers.spawn(take(broker.clone(), partition)));
+                .or_insert_with(|| takers.spawn(take(writer.clone(), partition)));
         }
         tokio::select! {
-            () = broker.transactions.activated() => {}
+            () = writer.transactions.activated() => {}
             Some(_) = takers.join_next() => {}
             _ = stop.wait_for(|s| *s) => return,
         }
@@ -60,10 +69,10 @@ pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
 }
 
 /// Takes what ends in one partition, until the shard is lost.
-async fn take(broker: Arc<Broker>, partition: i32) {
+async fn take(writer: Arc<MarkerWriter>, partition: i32) {
     let mut sending = JoinSet::new();
     loop {
-        let request = broker
+        let request = writer
             .transactions
             .call_partition(partition, Request::TakeEnded);
         let ended = match request.await {
@@ -73,14 +82,14 @@ async fn take(broker: Arc<Broker>, partition: i32) {
             Err(_) => return,
         };
         for one in ended {
-            sending.spawn(send(broker.clone(), partition, one));
+            sending.spawn(send(writer.clone(), partition, one));
         }
         while sending.try_join_next().is_some() {}
     }
 }
 
 /// Writes all markers of one transaction and tells the shard.
-async fn send(broker: Arc<Broker>, shard: i32, ended: Ended) {
+async fn send(writer: Arc<MarkerWriter>, shard: i32, ended: Ended) {
     let marker = TxnMarker {
         producer_id: ended.identity.0,
         producer_epoch: ended.identity.1,
@@ -91,7 +100,7 @@ async fn send(broker: Arc<Broker>, shard: i32, ended: Ended) {
     let mut left = ended.partitions;
     let mut pause = RETRY_MIN;
     while !left.is_empty() {
-        left = match send_once(&broker, marker, left).await {
+        left = match send_once(&writer, marker, left).await {
             Sent::Left(left) => left,
             Sent::Replaced => {
                 tracing::info!(
@@ -116,7 +125,7 @@ async fn send(broker: Arc<Broker>, shard: i32, ended: Ended) {
         identity: ended.identity,
     };
     // Lost with the shard: then it is sent again by the next one.
-    let _ = broker.transactions.call_partition(shard, marked).await;
+    let _ = writer.transactions.call_partition(shard, marked).await;
 }
 
 enum Sent {
@@ -126,11 +135,15 @@ enum Sent {
     Replaced,
 }
 
-async fn send_once(broker: &Broker, marker: TxnMarker, partitions: Vec<(String, i32)>) -> Sent {
+async fn send_once(
+    writer: &MarkerWriter,
+    marker: TxnMarker,
+    partitions: Vec<(String, i32)>,
+) -> Sent {
     let mut by_leader: BTreeMap<BrokerId, Vec<(String, i32)>> = BTreeMap::new();
     let mut left = Vec::new();
     for partition in partitions {
-        match leader(&broker.cluster, &partition) {
+        match leader(&writer.cluster, &partition) {
             Ok(Some(leader)) => by_leader.entry(leader).or_default().push(partition),
             // The topic is gone, and its part of the transaction with it.
             Ok(None) => {}
@@ -140,7 +153,7 @@ async fn send_once(broker: &Broker, marker: TxnMarker, partitions: Vec<(String, 
     let calls = by_leader
         .into_iter()
         .map(|(leader, partitions)| async move {
-            let outcomes = write_at(broker, leader, marker, partitions.clone()).await;
+            let outcomes = write_at(writer, leader, marker, partitions.clone()).await;
             (partitions, outcomes)
         });
     for (partitions, outcomes) in join_all(calls).await {
@@ -178,13 +191,13 @@ fn leader(cluster: &Cluster, (topic, partition): &(String, i32)) -> Result<Optio
 }
 
 async fn write_at(
-    broker: &Broker,
+    writer: &MarkerWriter,
     leader: BrokerId,
     marker: TxnMarker,
     partitions: Vec<(String, i32)>,
 ) -> Vec<Outcome> {
-    if leader == broker.cluster.id {
-        return write(broker, marker, partitions).await;
+    if leader == writer.cluster.id {
+        return write(writer, marker, partitions).await;
     }
     let count = partitions.len();
     let call = PeerCall::WriteMarkers(WriteMarkers {
@@ -198,29 +211,34 @@ async fn write_at(
             .map(|(topic, partition)| TopicIndex { topic, partition })
             .collect(),
     });
-    peer_calls::call(&broker.cluster, leader, call, count, CALL_LIMIT)
+    peer_calls::call(&writer.cluster, leader, call, count, CALL_LIMIT)
         .await
         .unwrap_or_else(|error| vec![Err(error); count])
 }
 
 /// Writes a marker into partitions this broker leads; the outcome of each, in order.
 pub async fn write(
-    broker: &Broker,
+    writer: &MarkerWriter,
     marker: TxnMarker,
     partitions: Vec<(String, i32)>,
 ) -> Vec<Outcome> {
     let each = partitions
         .iter()
-        .map(|(topic, partition)| write_one(broker, marker, topic, *partition));
+        .map(|(topic, partition)| write_one(writer, marker, topic, *partition));
     join_all(each).await
 }
 
-async fn write_one(broker: &Broker, marker: TxnMarker, topic: &str, partition: i32) -> Outcome {
+async fn write_one(
+    writer: &MarkerWriter,
+    marker: TxnMarker,
+    topic: &str,
+    partition: i32,
+) -> Outcome {
     if topic == CONSUMER_OFFSETS {
-        return write_offsets(broker, marker, partition).await;
+        return write_offsets(writer, marker, partition).await;
     }
     let replica = {
-        let image = broker.cluster.metadata.load();
+        let image = writer.cluster.metadata.load();
         let topic = image
             .topic(topic)
             .ok_or(ResponseError::UnknownTopicOrPartition)?;
@@ -228,7 +246,7 @@ async fn write_one(broker: &Broker, marker: TxnMarker, topic: &str, partition: i
             .ok()
             .and_then(|i| topic.partitions.get(i))
             .ok_or(ResponseError::UnknownTopicOrPartition)?;
-        broker
+        writer
             .cluster
             .node
             .partition(meta.group)
@@ -255,7 +273,7 @@ async fn write_one(broker: &Broker, marker: TxnMarker, topic: &str, partition: i
 }
 
 /// Markers for committed offsets go through the groups' coordinator, which writes alone there.
-async fn write_offsets(broker: &Broker, marker: TxnMarker, partition: i32) -> Outcome {
+async fn write_offsets(writer: &MarkerWriter, marker: TxnMarker, partition: i32) -> Outcome {
     let request = group::Request::EndTransaction {
         marker: Marker {
             producer_id: marker.producer_id,
@@ -265,7 +283,7 @@ async fn write_offsets(broker: &Broker, marker: TxnMarker, partition: i32) -> Ou
         },
         bumped: marker.bumped,
     };
-    match broker.groups.call_partition(partition, request).await {
+    match writer.groups.call_partition(partition, request).await {
         Ok(group::Answer::Done(outcome)) => outcome,
         Ok(_) => Err(ResponseError::UnknownServerError),
         Err(unavailable) => Err(unavailable.error()),

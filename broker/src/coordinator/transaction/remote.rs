@@ -3,8 +3,9 @@
 use super::state::{Identity, TopicPartition};
 use super::{Answer, Request, TransactionShard};
 use crate::coordinator::Coordinator;
-use crate::coordinator::topic::{TRANSACTION_STATE, partition_for};
+use crate::coordinator::topic::partition_for;
 use crate::peer_calls::{self, AddPartitions, Outcome, PeerCall, TopicIndex};
+use crate::topic_name::TRANSACTION_STATE;
 use kafka_protocol::error::ResponseError;
 use std::time::Duration;
 use tokio::time::Instant;

@@ -1,8 +1,8 @@
 //! Reads the keystore and the truststore of a port.
 
+use crate::config::NameRules;
 use crate::config::Secret;
 use crate::config::tls::{ClientCertificates, Place, StoreSettings, TlsSettings};
-use crate::security::NameRules;
 use std::sync::Arc;
 use tidelog_net::tls::{ClientAuth, Identity, Load, Offer, Passwords, Store, TrustStore};
 

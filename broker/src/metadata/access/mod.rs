@@ -6,7 +6,7 @@ pub mod rules;
 pub mod tokens;
 pub mod users;
 
-use crate::security::Rules;
+use crate::acl::Rules;
 use prost::Message;
 use quotas::{QuotaRecord, Quotas};
 use rules::RuleRecord;

@@ -1,16 +1,10 @@
 //! Rules (Kafka's ACLs) as they are replicated.
 
 use super::Access;
-use crate::cluster::Cluster;
-use crate::metadata::changes::{Refused, propose};
-use crate::metadata::command::{Command, Outcome, Refusal, Reply};
-use crate::security::{Operation, Pattern, Resource, Rule};
+use crate::acl::{Operation, Pattern, Resource, Rule};
+use crate::metadata::command::{Outcome, Refusal, Reply};
 use prost::Message;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-/// How many rules one command changes at most, so that none is too large to be sent.
-const AT_ONCE: usize = 1000;
 
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct RuleRecord {
@@ -97,43 +91,4 @@ pub fn alter(access: &mut Access, command: &AlterRules) -> Reply {
         outcomes,
         ..Reply::default()
     }
-}
-
-/// Makes rules; what came of each. One that is there already is made.
-pub async fn create(cluster: &Cluster, rules: &[Rule]) -> Vec<Result<(), Refused>> {
-    let mut made = Vec::with_capacity(rules.len());
-    for some in rules.chunks(AT_ONCE) {
-        let command = Command::AlterRules(AlterRules {
-            add: some.iter().map(RuleRecord::of).collect(),
-            remove: Vec::new(),
-        });
-        let done = propose(cluster, command).await.map(drop);
-        made.extend(some.iter().map(|_| done.clone()));
-    }
-    made
-}
-
-/// Takes rules away: what came of each of those that were still there.
-pub async fn remove(
-    cluster: &Cluster,
-    rules: BTreeSet<Arc<Rule>>,
-) -> BTreeMap<Arc<Rule>, Result<(), Refused>> {
-    let rules: Vec<Arc<Rule>> = rules.into_iter().collect();
-    let mut removed = BTreeMap::new();
-    for some in rules.chunks(AT_ONCE) {
-        let command = Command::AlterRules(AlterRules {
-            add: Vec::new(),
-            remove: some.iter().map(|rule| RuleRecord::of(rule)).collect(),
-        });
-        let some = some.iter().cloned();
-        match propose(cluster, command).await {
-            Err(refused) => removed.extend(some.map(|rule| (rule, Err(refused.clone())))),
-            Ok(reply) => {
-                let outcomes = some.zip(&reply.outcomes);
-                let gone = outcomes.filter(|(_, outcome)| outcome.refusal() == Refusal::None);
-                removed.extend(gone.map(|(rule, _)| (rule, Ok(()))));
-            }
-        }
-    }
-    removed
 }

@@ -3,11 +3,11 @@ use super::rules::AlterRules;
 use super::tokens::{AlterTokens, Renewal};
 use super::users::{AlterUsers, Credential, ScramHash};
 use super::*;
+use crate::acl::{Operation, Pattern, Resource, Rule};
 use crate::metadata::MetadataImage;
 use crate::metadata::command::{Command, Envelope, Refusal, Reply, Snapshot};
 use crate::metadata::machine::apply;
 use crate::metadata::version::{FIRST_WITH_ACCESS, METADATA_VERSION};
-use crate::security::{Operation, Pattern, Resource, Rule};
 
 fn image() -> MetadataImage {
     let version = FIRST_WITH_ACCESS as i16;

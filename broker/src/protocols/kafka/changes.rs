@@ -3,9 +3,10 @@
 
 use super::api::context::RequestContext;
 use super::wire::reply::{Answer, Head, Reply, codec_version};
+use crate::acl::{Operation, Pattern, Resource, Rule};
+use crate::audit::Change;
 use crate::config::check::{broker_setting, client_metrics_setting, group_setting, topic_setting};
 use crate::config::table::Kind;
-use crate::security::{Change, Operation, Pattern, Resource, Rule};
 use bytes::{Buf as _, Bytes, BytesMut};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{

@@ -5,14 +5,14 @@
 
 use super::api::records::fetch_session::FetchSessions;
 use super::frame::{self, FrameError};
-use super::limits::Exceeded;
 use super::login;
-use super::memory::Lease;
-use super::open_connections::{Connection, Held};
 use super::throttling::Pause;
 use super::wire::reply::Reply;
 use crate::background::in_background;
 use crate::broker::Broker;
+use crate::connections::limits::Exceeded;
+use crate::connections::memory::Lease;
+use crate::connections::{Connection, Held};
 use crate::listeners::session::Session;
 use crate::protocols::kafka::api::records::produce::Unanswered;
 use crate::protocols::kafka::dispatch;

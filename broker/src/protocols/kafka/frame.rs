@@ -1,6 +1,6 @@
 //! Reads length-prefixed messages, and charges their memory as the bytes arrive.
 
-use super::memory::{Lease, Pool, Reserve, UNCHARGED_BYTES};
+use crate::connections::memory::{Lease, Pool, Reserve, UNCHARGED_BYTES};
 use bytes::Bytes;
 use std::future::poll_fn;
 use std::pin::pin;

@@ -12,15 +12,15 @@ pub use parts::Unfetched;
 use super::api::records::fetch_session::FetchSessions;
 use super::connection::Clients;
 use super::dispatch;
-use super::open_connections::Connection;
 use super::wire::reply::codec_version;
+use crate::acl::Principal;
+use crate::api_error::Refused;
 use crate::broker::Broker;
 use crate::cluster::Cluster;
+use crate::connections::Connection;
 use crate::listeners::listener::Listener;
 use crate::listeners::session::Session;
-use crate::metadata::changes::Refused;
 use crate::peer_calls::{self, AskAsClient, AskRest, PeerCall, Told};
-use crate::security::Principal;
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{ApiKey, RequestHeader, ResponseHeader};
@@ -245,15 +245,17 @@ fn too_large(what: &str, bytes: usize, limit: usize) -> Refused {
 }
 
 /// Answers what another broker asks in the name of a client.
-pub async fn answer(broker: &Arc<Broker>, asked: AskAsClient) -> Told {
-    served(broker, asked).await.unwrap_or_else(refusal)
+pub async fn answer(broker: &Arc<Broker>, unfetched: &Unfetched, asked: AskAsClient) -> Told {
+    served(broker, unfetched, asked)
+        .await
+        .unwrap_or_else(refusal)
 }
 
 /// Answers with the next part of what was asked before.
-pub fn answer_rest(broker: &Broker, asked: &AskRest) -> Told {
+pub fn answer_rest(unfetched: &Unfetched, asked: &AskRest) -> Told {
     // The length at the beginning is not sent.
     let from = LENGTH_BYTES + asked.from as usize;
-    match broker.unfetched.part(asked.number, from) {
+    match unfetched.part(asked.number, from) {
         Some(part) => Told {
             answer: part.bytes,
             left: part.left as u64,
@@ -275,7 +277,11 @@ fn refusal(refused: Refused) -> Told {
     }
 }
 
-async fn served(broker: &Arc<Broker>, asked: AskAsClient) -> Result<Told, Refused> {
+async fn served(
+    broker: &Arc<Broker>,
+    unfetched: &Unfetched,
+    asked: AskAsClient,
+) -> Result<Told, Refused> {
     let invalid = |reason: String| Refused::new(ResponseError::InvalidRequest, reason);
     if asked.frame.len() > MESSAGE_BYTES_MAX {
         return Err(too_large("a request", asked.frame.len(), MESSAGE_BYTES_MAX));
@@ -334,7 +340,7 @@ async fn served(broker: &Arc<Broker>, asked: AskAsClient) -> Result<Told, Refuse
         left: left as u64,
         number: match left {
             0 => 0,
-            _ => broker.unfetched.keep(reply),
+            _ => unfetched.keep(reply),
         },
         ..Told::default()
     })

@@ -1,7 +1,8 @@
 //! What a client and a broker say to each other until one knows who the other is.
 
 use super::scram::{Challenge, First};
-use super::{Mechanism, Passwords, oauth, plain};
+use super::{Passwords, oauth, plain};
+use crate::config::Mechanism;
 use crate::metadata::MetadataImage;
 use crate::metadata::access::Access;
 use crate::metadata::access::users::{Credential, ScramHash};

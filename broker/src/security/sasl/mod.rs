@@ -21,49 +21,10 @@ mod tests;
 pub use exchange::{Exchange, Knowledge, Proof, Refusal, Step};
 pub use passwords::Passwords;
 
+use crate::config::Mechanism;
 use crate::metadata::access::users::ScramHash;
-use std::fmt;
-
-/// How somebody logs in.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Mechanism {
-    /// Name and password as they are.
-    Plain,
-    /// RFC 5802 with SHA-256: a proof that one knows the password.
-    ScramSha256,
-    /// The same with SHA-512.
-    ScramSha512,
-    /// RFC 7628: a token that somebody trusted has signed.
-    OAuthBearer,
-}
 
 impl Mechanism {
-    pub const ALL: [Mechanism; 4] = [
-        Mechanism::Plain,
-        Mechanism::ScramSha256,
-        Mechanism::ScramSha512,
-        Mechanism::OAuthBearer,
-    ];
-
-    /// By its registered name.
-    pub fn find(name: &str) -> Option<Mechanism> {
-        Mechanism::ALL.into_iter().find(|m| m.name() == name)
-    }
-
-    pub fn name(self) -> &'static str {
-        match self {
-            Mechanism::Plain => "PLAIN",
-            Mechanism::ScramSha256 => "SCRAM-SHA-256",
-            Mechanism::ScramSha512 => "SCRAM-SHA-512",
-            Mechanism::OAuthBearer => "OAUTHBEARER",
-        }
-    }
-
-    /// Whether it is the passwords of our own users that it checks.
-    pub fn is_by_password(self) -> bool {
-        self != Mechanism::OAuthBearer
-    }
-
     /// Of the mechanisms that have one.
     fn hash(self) -> Option<ScramHash> {
         match self {
@@ -71,11 +32,5 @@ impl Mechanism {
             Mechanism::ScramSha512 => Some(ScramHash::Sha512),
             Mechanism::Plain | Mechanism::OAuthBearer => None,
         }
-    }
-}
-
-impl fmt::Display for Mechanism {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
     }
 }

@@ -3,8 +3,8 @@
 //! and the topic itself has to allow it (KIP-1191).
 
 use crate::cluster::Cluster;
+use crate::controller::changes::{NewTopic, create_topic};
 use crate::metadata::Topic;
-use crate::metadata::changes::{NewTopic, create_topic};
 use kafka_protocol::error::ResponseError;
 use std::collections::BTreeMap;
 use std::sync::Arc;

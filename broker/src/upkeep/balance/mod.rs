@@ -1,6 +1,6 @@
 //! Keeps replicas where they should be: off brokers that are decommissioned or dead for long, and,
 //! after a broker has joined, evenly on all. The leader of the metadata group plans ([`plan`]) and
-//! asks for the moves as any client could; [`crate::metadata::members`] carries them out.
+//! asks for the moves as any client could; [`crate::controller::members`] carries them out.
 //!
 //! What is asked for is in the metadata, so a new leader goes on where the last one stopped.
 
@@ -9,8 +9,8 @@ mod plan;
 mod sizes;
 
 use crate::cluster::Cluster;
+use crate::controller::changes::{alter_reassignments, propose};
 use crate::metadata::MetadataImage;
-use crate::metadata::changes::{alter_reassignments, propose};
 use crate::metadata::command::{Command, FinishSpread, ReassignmentChange, ids_of};
 use plan::{Move, Picture};
 use std::collections::{BTreeSet, HashMap};

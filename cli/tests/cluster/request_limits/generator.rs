@@ -2,8 +2,8 @@
 
 use anyhow::{Context, Result};
 use bytes::BufMut;
+use tidelog_broker::connections::limits::{ELEMENTS_MAX, REQUEST_BYTES_MAX, TEXT_BYTES_MAX};
 use tidelog_broker::protocols::kafka::api::table::Api;
-use tidelog_broker::protocols::kafka::limits::{ELEMENTS_MAX, REQUEST_BYTES_MAX, TEXT_BYTES_MAX};
 use tidelog_broker::protocols::kafka::wire::layout::{Field, Kind};
 use tidelog_broker::protocols::kafka::wire::shape;
 use uuid::Uuid;

@@ -3,11 +3,11 @@
 
 use crate::acl::words::{sentence, thing, user};
 use std::net::IpAddr;
-use tidelog_values::hosts;
 use tidelog_client::{
     Admin, ConfigResource, Error, ErrorCode, NamePattern, Operation, ResourceKind, Result, Rule,
     RuleFilter,
 };
+use tidelog_values::hosts;
 
 const SUPER_USERS: &str = "super.users";
 pub const EVERYBODY: &str = "allow.everyone.if.no.acl.found";

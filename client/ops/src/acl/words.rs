@@ -1,8 +1,8 @@
 //! Rights in words: as options, and in sentences.
 
 use std::net::IpAddr;
-use tidelog_values::hosts;
 use tidelog_client::{NamePattern, Operation, ResourceKind, Rule};
+use tidelog_values::hosts;
 
 /// What can be done: the word of the option, and the same in a sentence, with a name behind it.
 pub const OPERATIONS: &[(Operation, &str, &str)] = &[

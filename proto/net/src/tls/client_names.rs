@@ -1,10 +1,10 @@
 //! Whom a client's certificate names, and whether somebody of that name is let in.
 
-use tidelog_keystore::Certificate;
-use tidelog_keystore::name;
 use std::cell::RefCell;
 use std::fmt;
 use std::sync::Arc;
+use tidelog_keystore::Certificate;
+use tidelog_keystore::name;
 use tokio_rustls::rustls::client::danger::HandshakeSignatureValid;
 use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
 use tokio_rustls::rustls::server::danger::{ClientCertVerified, ClientCertVerifier};

@@ -1,13 +1,13 @@
 //! What a server shows: a certificate, those that vouch for it, and the key it belongs to.
 
-use tidelog_keystore::Certificate;
-use tidelog_keystore::der::{self, INTEGER, OCTET_STRING, Reader, SEQUENCE, context, element};
 use super::reasons::of_certificate;
 use super::{Hosts, Store, TrustStore};
-use tidelog_keystore::name;
 use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
+use tidelog_keystore::Certificate;
+use tidelog_keystore::der::{self, INTEGER, OCTET_STRING, Reader, SEQUENCE, context, element};
+use tidelog_keystore::name;
 use tidelog_trust::{Role, check_usable};
 use tokio_rustls::rustls::Error;
 use tokio_rustls::rustls::crypto::ring::sign::any_supported_type;

@@ -1,4 +1,5 @@
 use super::*;
+use crate::pieces::tests::TestBuffer;
 use crate::{Network, Stream};
 use std::fs;
 use std::io;
@@ -6,7 +7,6 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
-use crate::pieces::tests::TestBuffer;
 use tidelog_test_certificates::rcgen::IsCa;
 use tidelog_test_certificates::{Authority, Certified};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

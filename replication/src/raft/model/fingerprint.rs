@@ -5,8 +5,8 @@ use super::world::{EPOCH_SHIFT, World};
 use crate::ids::BrokerId;
 use crate::raft::tests::cluster::Packet;
 use crate::raft::tests::node::{Node, Record, To};
+use crate::raft::types::RaftEntry;
 use crate::raft::{Ask, Role, Then};
-use crate::types::RaftEntry;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 fn hash_entries(entries: &[RaftEntry], hasher: &mut DefaultHasher) {

@@ -6,8 +6,8 @@ use crate::ids::BrokerId;
 use crate::raft::CopyOf;
 use crate::raft::members::{GroupMembership, Membership};
 use crate::raft::tests::node::membership_in;
+use crate::raft::types::{Command, LogId, Payload, RaftEntry, end_of};
 use crate::rebuild::Request;
-use crate::types::{Command, LogId, Payload, RaftEntry, end_of};
 
 /// What has happened in the whole group, which no replica knows.
 #[derive(Clone, Hash)]

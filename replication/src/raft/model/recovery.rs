@@ -2,10 +2,11 @@
 
 use super::action::{Scope, Set};
 use super::world::{Replica, World};
+use crate::group::survey::ReplicaState;
 use crate::ids::BrokerId;
 use crate::raft::tests::node::{Node, membership_in};
-use crate::rebuild::{Barrier, Conclusion, Known, Phase, ReplicaState, Survey, floor_of};
-use crate::types::{LogId, end_of};
+use crate::raft::types::{LogId, end_of};
+use crate::rebuild::{Barrier, Conclusion, Known, Phase, Survey, floor_of};
 use tokio::time::Instant;
 
 /// A replica's state outside the Raft core.

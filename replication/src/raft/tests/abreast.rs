@@ -3,7 +3,7 @@
 use super::super::{Append, CopyOf, LEASE};
 use super::node::Node;
 use crate::ids::BrokerId;
-use crate::types::{LogId, Payload, RaftEntry, Vote};
+use crate::raft::types::{LogId, Payload, RaftEntry, Vote};
 use std::ops::Range;
 use tokio::time::Instant;
 

@@ -3,10 +3,10 @@
 use super::super::members::Change;
 use super::super::{Answer, Ask, CopyOf};
 use super::node::{Effect, Node};
-use crate::broker_lease::BrokerLeases;
+use crate::group::lease::COUNTED_ON;
 use crate::ids::BrokerId;
-use crate::lease::COUNTED_ON;
-use crate::types::{Command, Payload, RaftEntry, Vote, end_of};
+use crate::raft::types::{Command, Payload, RaftEntry, Vote, end_of};
+use crate::transport::broker_lease::BrokerLeases;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;

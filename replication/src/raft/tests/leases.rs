@@ -2,9 +2,9 @@
 
 use super::super::{Answer, Append, Ballot, LEASE};
 use super::node::{Effect, Node};
-use crate::broker_lease::BrokerLeases;
 use crate::ids::BrokerId;
-use crate::types::Vote;
+use crate::raft::types::Vote;
+use crate::transport::broker_lease::BrokerLeases;
 use std::sync::Arc;
 use tokio::time::Instant;
 

@@ -7,9 +7,9 @@ mod leases;
 pub mod node;
 mod standing;
 
+use super::types::Vote;
 use super::{Answer, Append, Ballot};
 use crate::ids::BrokerId;
-use crate::types::Vote;
 use cluster::Cluster;
 use node::{Effect, Node};
 use std::time::Duration;

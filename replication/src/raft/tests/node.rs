@@ -2,9 +2,9 @@
 
 use super::super::members::{GroupMembership, Memberships};
 use super::super::{Answer, Ask, CopyOf, Outside, Raft, Sent, Terms};
-use crate::broker_lease::BrokerLeases;
 use crate::ids::BrokerId;
-use crate::types::{LogId, RaftEntry, Vote, end_of};
+use crate::raft::types::{LogId, RaftEntry, Vote, end_of};
+use crate::transport::broker_lease::BrokerLeases;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use tokio::time::Instant;

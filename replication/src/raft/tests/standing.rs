@@ -3,7 +3,7 @@
 use super::super::{Answer, Ask, Ballot, LEASE};
 use super::node::{Effect, Node};
 use crate::ids::BrokerId;
-use crate::types::Vote;
+use crate::raft::types::Vote;
 use tokio::time::Instant;
 
 const ME: BrokerId = BrokerId(1);

@@ -16,7 +16,7 @@ use super::heartbeat::{Context, check_instance};
 use super::member::{ClassicMember, Member, MemberState};
 use super::partitions::holds;
 use super::records::Change;
-use crate::metadata::changes::Refused;
+use crate::api_error::Refused;
 use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
 

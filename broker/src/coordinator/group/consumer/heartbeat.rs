@@ -16,8 +16,8 @@ use super::reconcile::Towards;
 use super::records::Change;
 use super::settings::ConsumerGroupSettings;
 use super::sight::Sight;
+use crate::api_error::Refused;
 use crate::coordinator::Turn;
-use crate::metadata::changes::Refused;
 use kafka_protocol::messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 use kafka_protocol::messages::consumer_group_heartbeat_response::{
     Assignment, ConsumerGroupHeartbeatResponse, TopicPartitions,

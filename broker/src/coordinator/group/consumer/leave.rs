@@ -5,8 +5,8 @@ use super::heartbeat::{Context, Heartbeat, check_instance};
 use super::member::{CurrentAssignment, LEAVING_STATIC};
 use super::partitions::Held;
 use super::records::Change;
+use crate::api_error::Refused;
 use crate::coordinator::Turn;
-use crate::metadata::changes::Refused;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
 

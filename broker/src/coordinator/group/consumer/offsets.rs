@@ -2,7 +2,7 @@
 
 use super::group::ConsumerGroup;
 use super::member::Member;
-use crate::metadata::changes::Refused;
+use crate::api_error::Refused;
 use kafka_protocol::error::ResponseError;
 use uuid::Uuid;
 

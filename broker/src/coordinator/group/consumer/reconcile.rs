@@ -7,7 +7,7 @@
 
 use super::member::{CurrentAssignment, Member, MemberState};
 use super::partitions::{Held, Partitions, holds};
-use crate::metadata::changes::Refused;
+use crate::api_error::Refused;
 use kafka_protocol::error::ResponseError;
 use std::collections::BTreeSet;
 use uuid::Uuid;

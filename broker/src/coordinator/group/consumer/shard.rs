@@ -9,13 +9,13 @@ use super::group::ConsumerGroup;
 use super::heartbeat::{Context, Heartbeat, validate};
 use super::records::{Change, GroupRecord, decode};
 use super::settings::ConsumerGroupSettings;
+use crate::api_error::Refused;
 use crate::coordinator::group::classic::{self, ClassicGroup};
 use crate::coordinator::group::protocol::Group;
 use crate::coordinator::group::{
     Answer, Effects, GroupShard, JoinRequest, Leaving, SyncRequest, migrate,
 };
 use crate::coordinator::{Malformed, Record, Turn};
-use crate::metadata::changes::Refused;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::consumer_group_describe_response::DescribedGroup;
 use kafka_protocol::messages::{

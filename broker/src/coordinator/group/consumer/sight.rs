@@ -1,6 +1,7 @@
 //! Which topics a member may know of.
 
-use crate::security::{AccessControl, Operation, Principal, Resource};
+use crate::acl::{Operation, Principal, Resource};
+use crate::security::AccessControl;
 use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;

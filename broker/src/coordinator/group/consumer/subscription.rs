@@ -3,11 +3,11 @@
 use super::group::ConsumerGroup;
 use super::records::{Change, GroupMetadata, ResolvedRegex};
 use super::sight::Sight;
+use crate::api_error::Refused;
 use crate::coordinator::Turn;
-use crate::coordinator::topic::is_internal;
 use crate::metadata::MetadataImage;
-use crate::metadata::changes::Refused;
 use crate::re2::{self, Names};
+use crate::topic_name::is_internal;
 use kafka_protocol::error::ResponseError;
 use regex::Regex;
 use std::collections::BTreeSet;

@@ -20,10 +20,8 @@
 
 mod assignor;
 mod describe;
-pub mod forget;
 pub mod group;
 pub mod heartbeat;
-pub mod leaders;
 pub mod member;
 mod protocol;
 pub mod records;

@@ -1,12 +1,13 @@
 //! Asks the coordinator of a share group, wherever it is.
 
 use super::topics::{TopicsAsked, UsedTopic};
+use crate::api_error::Refused;
 use crate::coordinator::Coordinator;
 use crate::coordinator::group::{Answer, GroupShard, Request};
-use crate::coordinator::topic::{CONSUMER_OFFSETS, partition_for};
+use crate::coordinator::topic::partition_for;
 use crate::coordinator::transaction::remote::Retry;
-use crate::metadata::changes::Refused;
 use crate::peer_calls::{self, PeerCall, ToldTopic, UseTopic};
+use crate::topic_name::CONSUMER_OFFSETS;
 use kafka_protocol::error::ResponseError;
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -8,8 +8,8 @@
 
 use super::group::ShareGroup;
 use super::records::Change;
+use crate::api_error::Refused;
 use crate::coordinator::Turn;
-use crate::metadata::changes::Refused;
 use kafka_protocol::error::ResponseError;
 use std::collections::BTreeMap;
 use uuid::Uuid;

@@ -19,9 +19,9 @@ use super::settings::StreamsGroupSettings;
 use super::tasks::{Assignment, TaskId};
 use super::topics::{Configured, Problem, configure};
 use super::topology::{InternalTopic, Topology};
+use crate::api_error::Refused;
 use crate::coordinator::Turn;
 use crate::coordinator::group::consumer::subscription::metadata_hash;
-use crate::metadata::changes::Refused;
 use kafka_protocol::error::ResponseError;
 use std::collections::BTreeMap;
 

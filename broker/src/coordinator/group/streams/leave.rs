@@ -5,7 +5,7 @@ use super::heartbeat::{Heartbeat, Reply};
 use super::member::{CurrentAssignment, LEAVING_STATIC, MemberState};
 use super::records::{Change, GroupMetadata, TargetEpoch};
 use super::tasks::Held;
-use crate::metadata::changes::Refused;
+use crate::api_error::Refused;
 
 impl StreamsGroup {
     /// Serves a heartbeat with epoch −1 or −2.

@@ -3,8 +3,8 @@
 use super::group::StreamsGroup;
 use super::member::Member;
 use super::tasks::TaskId;
+use crate::api_error::Refused;
 use crate::coordinator::group::CommitRequest;
-use crate::metadata::changes::Refused;
 use kafka_protocol::error::ResponseError;
 
 /// First version of OffsetCommit that members of streams groups may use.

@@ -8,10 +8,10 @@ use super::group::StreamsGroup;
 use super::heartbeat::{Context, Heartbeat, Reply, validate};
 use super::records::{Change, GroupRecord, decode};
 use super::settings::StreamsGroupSettings;
+use crate::api_error::Refused;
 use crate::coordinator::group::protocol::Group;
 use crate::coordinator::group::{Answer, Effects, GroupShard};
 use crate::coordinator::{Malformed, Record, Turn};
-use crate::metadata::changes::Refused;
 use kafka_protocol::error::ResponseError;
 
 fn write(id: &str, changes: &[Change], effects: &mut Effects<Answer>) {

@@ -2,8 +2,8 @@
 
 use super::heartbeat::invalid_topology;
 use super::topology::{InternalTopic, Subtopology, Topology};
+use crate::api_error::Refused;
 use crate::metadata::MetadataImage;
-use crate::metadata::changes::Refused;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A topology beside the topics that there are.

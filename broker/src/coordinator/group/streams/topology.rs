@@ -1,7 +1,7 @@
 //! What an application reads, writes and keeps, as its members describe it.
 
 use super::heartbeat::invalid_topology;
-use crate::metadata::changes::Refused;
+use crate::api_error::Refused;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A topology; its parts by id.

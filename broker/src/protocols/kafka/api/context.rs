@@ -2,12 +2,13 @@
 
 use super::records::fetch_session::FetchSessions;
 use super::table::Api;
+use crate::acl::{CLUSTER, Operation, Resource, Right};
+use crate::api_error::Refused;
 use crate::broker::Broker;
+use crate::connections::Connection;
+use crate::escape::printable;
 use crate::listeners::session::Session;
-use crate::metadata::changes::Refused;
-use crate::protocols::kafka::open_connections::Connection;
 use crate::quotas::Bill;
-use crate::security::{CLUSTER, Operation, Resource, Right, printable};
 use crate::traces::Request;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::protocol::StrBytes;

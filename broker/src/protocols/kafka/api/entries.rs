@@ -5,7 +5,7 @@
 //! measure results as it goes.
 
 use super::context::RequestContext;
-use crate::protocols::kafka::limits::{Exceeded, RESPONSE_BYTES_MAX};
+use crate::connections::limits::{Exceeded, RESPONSE_BYTES_MAX};
 use futures_util::future::join_all;
 use std::collections::HashSet;
 use std::hash::Hash;

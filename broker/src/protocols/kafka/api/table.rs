@@ -1,9 +1,9 @@
 //! What the broker knows of an API: its versions, who may call it, and who answers.
 
 use super::context::RequestContext;
+use crate::acl::Right;
 use crate::protocols::kafka::wire::layout::Shape;
 use crate::protocols::kafka::wire::reply::{Answer, Head, codec_version};
-use crate::security::Right;
 use bytes::{Buf, Bytes};
 use kafka_protocol::protocol::{Decodable, Message};
 
@@ -52,9 +52,9 @@ macro_rules! apis {
                     <$request as kafka_protocol::protocol::Message>::VERSIONS.min,
                     $newest,
                 ),
-                needs: &[$($crate::security::Right {
-                    operation: $crate::security::Operation::$operation,
-                    resource: $crate::security::Resource::$resource,
+                needs: &[$($crate::acl::Right {
+                    operation: $crate::acl::Operation::$operation,
+                    resource: $crate::acl::Resource::$resource,
                 }),*],
                 layout: &<$request as $crate::protocols::kafka::wire::layout::Layout>::LAYOUT,
                 header_version: <$request as kafka_protocol::protocol::HeaderVersion>::header_version,

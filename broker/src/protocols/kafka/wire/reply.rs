@@ -1,6 +1,6 @@
 //! Bytes of a response, ready to be written without joining them.
 
-use crate::protocols::kafka::limits::{Exceeded, RESPONSE_BYTES_MAX};
+use crate::connections::limits::{Exceeded, RESPONSE_BYTES_MAX};
 use bytes::{BufMut, BytesMut};
 use kafka_protocol::messages::ResponseHeader;
 use kafka_protocol::protocol::{Encodable, HeaderVersion, Message};

@@ -3,10 +3,10 @@
 //! The decoders of `kafka-protocol` take memory for an array by the count in front of it, so a
 //! frame of twenty bytes could ask for a hundred gigabytes. This walk follows the same layout
 //! without taking any memory. It refuses a count that the bytes behind it cannot hold, and a
-//! request beyond the [limits](crate::protocols::kafka::limits) on elements and text.
+//! request beyond the [limits](crate::connections::limits) on elements and text.
 
 use super::layout::{Field, HEADER, Kind, Shape};
-use crate::protocols::kafka::limits::{ELEMENTS_MAX, Exceeded, TEXT_BYTES_MAX};
+use crate::connections::limits::{ELEMENTS_MAX, Exceeded, TEXT_BYTES_MAX};
 
 /// What one element typically takes: decoded, in its handler, and in the response.
 const ELEMENT_MEMORY_BYTES: usize = 512;

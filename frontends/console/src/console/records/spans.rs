@@ -8,9 +8,9 @@ use std::fmt::Write as _;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
+use tidelog_client::{Admin, PartitionContents, StartPosition, TopicInfo, TopicPartition};
 use tidelog_values::date_time::now_ms;
 use tidelog_values::position::{Place, place};
-use tidelog_client::{Admin, PartitionContents, StartPosition, TopicInfo, TopicPartition};
 
 /// Half-open ranges of offsets, by partition.
 pub type Spans = BTreeMap<i32, Range<i64>>;

@@ -2,11 +2,11 @@
 
 use super::embedded::Subscription;
 use super::{Identity, PROTOCOL_TYPE};
+use crate::api_error::Refused;
 use crate::coordinator::group::consumer::group::ConsumerGroup;
 use crate::coordinator::group::consumer::heartbeat::{Context, Update, check_instance};
 use crate::coordinator::group::consumer::member::{ClassicMember, MemberMetadata};
 use crate::coordinator::group::consumer::records::Change;
-use crate::metadata::changes::Refused;
 use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
 

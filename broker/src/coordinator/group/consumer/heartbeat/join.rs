@@ -1,13 +1,13 @@
 //! Who may speak for a member.
 
 use super::{Context, Heartbeat};
+use crate::api_error::Refused;
 use crate::coordinator::group::consumer::group::ConsumerGroup;
 use crate::coordinator::group::consumer::member::{
     CurrentAssignment, JOINING, LEAVING_STATIC, Member,
 };
 use crate::coordinator::group::consumer::partitions::Partitions;
 use crate::coordinator::group::consumer::records::Change;
-use crate::metadata::changes::Refused;
 use kafka_protocol::error::ResponseError;
 
 impl ConsumerGroup {

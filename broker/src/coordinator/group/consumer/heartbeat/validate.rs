@@ -1,10 +1,10 @@
 //! What a heartbeat must say, whatever the group.
 
 use super::Heartbeat;
+use crate::api_error::Refused;
 use crate::coordinator::group::consumer::assignor::Assignor;
 use crate::coordinator::group::consumer::member::{JOINING, LEAVING_STATIC};
 use crate::coordinator::group::consumer::settings::ConsumerGroupSettings;
-use crate::metadata::changes::Refused;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::protocol::StrBytes;
 

@@ -1,6 +1,7 @@
 //! Both protocols in one shard: requests in, records and answers out.
 
-use crate::config::{BrokerConfig, Settings, Source};
+use crate::cluster::Settings;
+use crate::config::{BrokerConfig, Source};
 use crate::coordinator::group::consumer::classic::PROTOCOL_TYPE;
 use crate::coordinator::group::consumer::heartbeat::Heartbeat;
 use crate::coordinator::group::{

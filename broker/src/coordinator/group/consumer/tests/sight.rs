@@ -1,9 +1,10 @@
 //! Patterns find what their members may describe, and nothing else.
 
 use super::*;
+use crate::acl::{Operation, Pattern, Principal, Resource, Rule};
 use crate::config::{BrokerConfig, Source};
 use crate::coordinator::group::consumer::member::LEAVING;
-use crate::security::{AccessControl, Operation, Pattern, Principal, Resource, Rule};
+use crate::security::AccessControl;
 
 /// Who may describe the topics that begin so.
 fn allow(access: &AccessControl, allowed: &[(&str, &str)]) {

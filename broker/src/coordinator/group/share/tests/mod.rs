@@ -8,11 +8,11 @@ use super::group::ShareGroup;
 use super::heartbeat::{Context, Heartbeat, Reply};
 use super::records::{Change, GroupRecord, decode};
 use super::settings::ShareGroupSettings;
+use crate::api_error::Refused;
 use crate::coordinator::Turn;
 use crate::coordinator::group::consumer::partitions::Partitions;
 use crate::coordinator::group::streams::tests::with_topic;
 use crate::metadata::MetadataImage;
-use crate::metadata::changes::Refused;
 use std::sync::Arc;
 
 /// One group, its clock, the topics there are and all it has written.

@@ -1,5 +1,6 @@
 //! Share groups beside groups of other protocols.
 
+use crate::api_error::Refused;
 use crate::coordinator::group::consumer::heartbeat::Heartbeat as ConsumerHeartbeat;
 use crate::coordinator::group::consumer::shard::tests::World;
 use crate::coordinator::group::share::heartbeat::{Heartbeat, Reply};
@@ -7,7 +8,6 @@ use crate::coordinator::group::share::topics::TopicsAsked;
 use crate::coordinator::group::streams::heartbeat::Heartbeat as StreamsHeartbeat;
 use crate::coordinator::group::streams::topology::Topology;
 use crate::coordinator::group::{Answer, CommitOffset, CommitRequest, JoinRequest, Request};
-use crate::metadata::changes::Refused;
 use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::GroupId;

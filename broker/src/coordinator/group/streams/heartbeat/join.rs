@@ -1,12 +1,12 @@
 //! Who may speak for a member.
 
 use super::{Heartbeat, fenced};
+use crate::api_error::Refused;
 use crate::coordinator::group::streams::group::StreamsGroup;
 use crate::coordinator::group::streams::member::{
     CurrentAssignment, JOINING, LEAVING_STATIC, Member, MemberState,
 };
 use crate::coordinator::group::streams::records::Change;
-use crate::metadata::changes::Refused;
 use kafka_protocol::error::ResponseError;
 
 impl StreamsGroup {

@@ -1,8 +1,8 @@
 //! What a heartbeat must say, whatever the group.
 
 use super::{Heartbeat, invalid};
+use crate::api_error::Refused;
 use crate::coordinator::group::streams::member::{JOINING, LEAVING_STATIC};
-use crate::metadata::changes::Refused;
 
 /// Checks a heartbeat by itself.
 ///

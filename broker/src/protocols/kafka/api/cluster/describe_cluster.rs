@@ -1,11 +1,11 @@
 //! DescribeCluster (versions 0 to 2).
 
 use super::operations;
+use crate::acl::{CLUSTER, Resource};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::topics::view::View;
 use crate::protocols::kafka::wire::layout::{BOOL, INT8, Layout, Shape, shape};
 use crate::protocols::kafka::wire::text::text;
-use crate::security::{CLUSTER, Resource};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};

@@ -1,9 +1,9 @@
 //! DescribeLogDirs (versions 1 to 5): one data folder, its partitions' sizes, its disk's space.
 
+use crate::acl::Operation;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{Layout, Shape};
 use crate::protocols::kafka::wire::text::text;
-use crate::security::Operation;
 use kafka_protocol::error::ResponseError;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use tidelog_proto_kafka::describe_log_dirs::{

@@ -3,17 +3,17 @@
 //! Log indexes stand for offsets. Any broker answers, as it asks the leader; Kafka's brokers hand
 //! the request on to the controller.
 
+use crate::acl::Operation;
 use crate::cluster::Cluster;
 use crate::config::Address;
+use crate::controller::changes::METADATA_TOPIC;
+use crate::controller::quorum;
 use crate::health;
 use crate::metadata::MetadataImage;
-use crate::metadata::changes::METADATA_TOPIC;
-use crate::metadata::quorum;
 use crate::peer_calls::{QuorumRecord, ReplicaRecord};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{INT32, Layout, STRING, Shape, shape, structs};
 use crate::protocols::kafka::wire::text::text;
-use crate::security::Operation;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::describe_quorum_response::{
     Listener, Node, PartitionData, ReplicaState, TopicData,

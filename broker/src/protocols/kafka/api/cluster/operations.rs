@@ -1,7 +1,7 @@
 //! Authorized operations, which clients may ask for with a description.
 
+use crate::acl::Resource;
 use crate::protocols::kafka::api::context::RequestContext;
-use crate::security::Resource;
 
 /// What is answered to those who have not asked.
 const NOT_ASKED: i32 = i32::MIN;

@@ -1,10 +1,10 @@
 //! UnregisterBroker (version 0): forgets a broker that has no replicas, running or lost for ever.
 
-use crate::metadata::changes::unregister_broker;
+use crate::acl::Operation;
+use crate::controller::changes::unregister_broker;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{INT32, Layout, Shape, shape};
 use crate::protocols::kafka::wire::text::text;
-use crate::security::Operation;
 use kafka_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 use tidelog_replication::BrokerId;
 

@@ -3,8 +3,10 @@
 //!
 //! Tools may also ask for the levels of a release of Kafka ([`of_release`]).
 
+use crate::acl::Operation;
+use crate::api_error::Refused;
+use crate::controller::changes::propose;
 use crate::metadata::MetadataImage;
-use crate::metadata::changes::{Refused, propose};
 use crate::metadata::command::{Command, FeatureUpdate, UpdateFeatures};
 use crate::metadata::features::{self, FEATURES};
 use crate::metadata::version::{FIRST_WITH_FEATURES, METADATA_VERSION, NEWEST};
@@ -13,7 +15,6 @@ use crate::protocols::kafka::wire::layout::{
     BOOL, INT8, INT16, INT32, Layout, STRING, Shape, shape, structs,
 };
 use crate::protocols::kafka::wire::text::text;
-use crate::security::Operation;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::update_features_response::UpdatableFeatureResult;

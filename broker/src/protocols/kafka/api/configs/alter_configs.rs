@@ -5,11 +5,11 @@ use super::describe_configs::{
 };
 use super::incremental_alter_configs::{Changes, apply, null_value};
 use super::{broker_loggers, rights};
-use crate::metadata::changes::Refused;
+use crate::acl::Operation;
+use crate::api_error::Refused;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{BOOL, INT8, Layout, STRING, Shape, shape, structs};
 use crate::protocols::kafka::wire::text::text;
-use crate::security::Operation;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::alter_configs_request::{AlterConfigsRequest, AlterConfigsResource};
 use kafka_protocol::messages::alter_configs_response::{

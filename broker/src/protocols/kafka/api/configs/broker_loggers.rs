@@ -2,9 +2,9 @@
 //! ends.
 
 use super::incremental_alter_configs::Changes;
+use crate::api_error::Refused;
 use crate::log_levels::{self, LogLevels, ROOT};
 use crate::metadata::MetadataImage;
-use crate::metadata::changes::Refused;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::text::text;
 use kafka_protocol::error::ResponseError;

@@ -2,13 +2,13 @@
 //! synonyms as in Kafka.
 
 use super::{broker_loggers, rights};
+use crate::acl::Operation;
 use crate::config::check::broker_setting;
 use crate::config::table::{
     BROKER, CLIENT_METRICS, GROUP, Kind, Scope, Setting, TOPIC, TopicSetting, coarser,
 };
 use crate::config::topic::{TopicSource, effective};
 use crate::metadata::MetadataImage;
-use crate::metadata::changes::check_topic_name;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::entries::ResponseSize;
 use crate::protocols::kafka::api::topics::create_topics::source_code;
@@ -16,7 +16,7 @@ use crate::protocols::kafka::wire::layout::{
     BOOL, INT8, Layout, STRING, STRINGS, Shape, shape, structs,
 };
 use crate::protocols::kafka::wire::text::text;
-use crate::security::Operation;
+use crate::topic_name::check_topic_name;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::describe_configs_request::{
     DescribeConfigsRequest, DescribeConfigsResource,
@@ -187,7 +187,7 @@ fn own_config(
     asked: &Asked<'_>,
 ) -> DescribeConfigsResourceResult {
     let config = &context.broker.cluster.config;
-    let (value, source) = effective(setting, own, config, image);
+    let (value, source) = effective(setting, own, config, &image.broker_configs);
     let code = match source {
         TopicSource::Topic => own_source,
         other => source_code(other),
@@ -205,7 +205,7 @@ fn own_config(
         if source == TopicSource::Topic {
             described.synonyms.push(synonym(setting.name, &value, code));
         }
-        let (below, from) = effective(setting, &Default::default(), config, image);
+        let (below, from) = effective(setting, &Default::default(), config, &image.broker_configs);
         if from != TopicSource::Default {
             let name = setting.broker.unwrap_or(setting.name);
             described

@@ -4,6 +4,8 @@ use super::describe_configs::{
     RESOURCE_BROKER, RESOURCE_CLIENT_METRICS, RESOURCE_GROUP, RESOURCE_TOPIC,
 };
 use super::{broker_loggers, rights};
+use crate::acl::Operation;
+use crate::api_error::Refused;
 use crate::config::check::{
     broker_setting, check, client_metrics_setting, group_setting, kept, nearest, topic_setting,
 };
@@ -11,14 +13,14 @@ use crate::config::client_metrics::Subscription;
 use crate::config::group::check_group_settings;
 use crate::config::table::{BROKER, Scope};
 use crate::config::topic::{check_lags, check_topic_settings, effective};
+use crate::config::{DECOMMISSION, MAINTENANCE};
+use crate::controller;
+use crate::controller::changes::{alter_configs, alter_group_configs, judged_by_current};
 use crate::metadata::MetadataImage;
-use crate::metadata::changes::{Refused, alter_configs, alter_group_configs, judged_by_current};
 use crate::metadata::client_metrics;
-use crate::metadata::image::{DECOMMISSION, MAINTENANCE};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{BOOL, INT8, Layout, STRING, Shape, shape, structs};
 use crate::protocols::kafka::wire::text::text;
-use crate::security::Operation;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, IncrementalAlterConfigsRequest,
@@ -156,7 +158,7 @@ pub async fn apply(
             if validate_only {
                 return Ok(());
             }
-            return client_metrics::alter(&context.broker.cluster, name, changes).await;
+            return controller::client_metrics::alter(&context.broker.cluster, name, changes).await;
         }
         RESOURCE_GROUP => {
             check_group(context, name, &changes)?;
@@ -221,7 +223,7 @@ fn check_group(context: &RequestContext, name: &str, changes: &Changes) -> Resul
     }
     let image = context.broker.cluster.metadata.load();
     let own = changed(image.group_configs.get(name), changes);
-    check_group_settings(&own, &context.broker.cluster.config, &image)
+    check_group_settings(&own, &context.broker.cluster.config, &image.broker_configs)
         .map_err(|m| Refused::new(ResponseError::InvalidConfig, m))
 }
 
@@ -259,7 +261,7 @@ fn check_topic(context: &RequestContext, name: &str, changes: &Changes) -> Resul
     let mut checked = check_topic_settings(&set.collect());
     if checked.is_ok() && names_lags(changes) {
         let own = changed(Some(&topic.configs), changes);
-        checked = check_lags(&own, &context.broker.cluster.config, &image);
+        checked = check_lags(&own, &context.broker.cluster.config, &image.broker_configs);
     }
     checked.map_err(|m| Refused::new(ResponseError::InvalidConfig, m))
 }
@@ -310,7 +312,7 @@ fn check_default_lags(
         ]),
         ..MetadataImage::default()
     };
-    check_lags(&BTreeMap::new(), config, &after)
+    check_lags(&BTreeMap::new(), config, &after.broker_configs)
         .map_err(|m| Refused::new(ResponseError::InvalidConfig, m))
 }
 
@@ -401,9 +403,17 @@ fn list_change(
         topic_setting(name),
         broker_setting(name),
     ) {
-        (RESOURCE_TOPIC, Some(setting), _) if setting.kind.is_list() => image
-            .topic(&resource.resource_name)
-            .map(|t| effective(setting, &t.configs, &context.broker.cluster.config, &image).0),
+        (RESOURCE_TOPIC, Some(setting), _) if setting.kind.is_list() => {
+            image.topic(&resource.resource_name).map(|t| {
+                effective(
+                    setting,
+                    &t.configs,
+                    &context.broker.cluster.config,
+                    &image.broker_configs,
+                )
+                .0
+            })
+        }
         (RESOURCE_BROKER, _, Some(setting)) if setting.kind.is_list() => {
             let id = resource.resource_name.parse().ok().map(BrokerId);
             let set = image

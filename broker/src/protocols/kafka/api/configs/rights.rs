@@ -4,9 +4,9 @@ use super::broker_loggers;
 use super::describe_configs::{
     RESOURCE_BROKER, RESOURCE_CLIENT_METRICS, RESOURCE_GROUP, RESOURCE_TOPIC,
 };
-use crate::metadata::changes::Refused;
+use crate::acl::{Operation, Resource};
+use crate::api_error::Refused;
 use crate::protocols::kafka::api::context::RequestContext;
-use crate::security::{Operation, Resource};
 
 /// Asks for the right to do `operation` to settings of that resource. Those of brokers, their
 /// loggers and subscriptions to metrics are the cluster's.

@@ -2,16 +2,17 @@
 //! in a field of Tidelog's own, records that any group is to have once more.
 
 use super::share_version;
-use crate::coordinator::group::share::leaders::{self, Told};
+use crate::acl::{Operation, Resource};
+use crate::api_error::Refused;
 use crate::coordinator::group::share::remote::ask_here;
 use crate::coordinator::group::share::topics::TopicsAsked;
-use crate::metadata::changes::Refused;
 use crate::peer_calls::{AskQueue, Offsets, QueueAsked};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::entries::CONCURRENT_MAX;
 use crate::protocols::kafka::wire::layout::{Layout, Shape};
 use crate::protocols::kafka::wire::text::text;
-use crate::security::{Operation, Resource};
+use crate::shares::leaders;
+use crate::shares::leaders::Told;
 use kafka_protocol::error::ResponseError;
 use std::collections::{BTreeMap, BTreeSet};
 use tidelog_proto_kafka::alter_share_group_offsets::{
@@ -75,7 +76,7 @@ async fn alter(
     admit(context, group, &request.topics, &ids).await?;
     let mut told = Vec::with_capacity(asked.len());
     for some in asked.chunks(CONCURRENT_MAX) {
-        told.extend(leaders::ask(&context.broker, group, some.to_vec()).await);
+        told.extend(leaders::ask(&context.broker.shares, group, some.to_vec()).await);
     }
     let mut told = told.into_iter();
     let responses = request.topics.iter().map(|topic| {

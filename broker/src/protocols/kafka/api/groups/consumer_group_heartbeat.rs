@@ -1,16 +1,16 @@
 //! ConsumerGroupHeartbeat (versions 0 and 1): a member of a consumer group (KIP-848).
 
+use crate::acl::{Operation, Resource};
+use crate::api_error::Refused;
 use crate::coordinator::group::consumer::heartbeat::Heartbeat;
 use crate::coordinator::group::consumer::sight::Sight;
 use crate::coordinator::group::{Answer, Request};
-use crate::metadata::changes::Refused;
 use crate::metadata::features::GROUP_VERSION;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{
     INT32, INT32S, Layout, STRING, STRINGS, Shape, UUID, shape, structs,
 };
 use crate::protocols::kafka::wire::text::text;
-use crate::security::{Operation, Resource};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use std::collections::BTreeSet;

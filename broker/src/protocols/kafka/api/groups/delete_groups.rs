@@ -1,14 +1,14 @@
 //! DeleteGroups (versions 0 to 3): groups without members, with their offsets, or with what they
 //! have done in their topics.
 
-use crate::coordinator::group::share::forget::forget;
+use crate::acl::{Operation, Resource};
+use crate::api_error::Refused;
 use crate::coordinator::group::{Answer, Request};
-use crate::metadata::changes::Refused;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::entries::handle_all;
 use crate::protocols::kafka::wire::layout::{Layout, Shape};
 use crate::protocols::kafka::wire::text::text;
-use crate::security::{Operation, Resource};
+use crate::shares::forget::forget;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::protocol::StrBytes;
 use tidelog_proto_kafka::delete_groups::DeletableGroupResult;

@@ -2,12 +2,12 @@
 //! in topics (KIP-932).
 
 use super::share_version;
-use crate::coordinator::group::share::forget::forget;
-use crate::metadata::changes::Refused;
+use crate::acl::{Operation, Resource};
+use crate::api_error::Refused;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{Layout, STRING, Shape, shape, structs};
 use crate::protocols::kafka::wire::text::text;
-use crate::security::{Operation, Resource};
+use crate::shares::forget::forget;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic;
 use kafka_protocol::messages::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse};
@@ -51,7 +51,7 @@ async fn delete(
     });
     let ids: Vec<Result<Uuid, Refused>> = ids.collect();
     let known = ids.iter().filter_map(|id| id.as_ref().ok().copied());
-    let outcomes = forget(&context.broker, group, Some(known.collect())).await?;
+    let outcomes = forget(&context.broker.shares, group, Some(known.collect())).await?;
     let topics = request.topics.into_iter().zip(ids).map(|(topic, id)| {
         let response =
             DeleteShareGroupOffsetsResponseTopic::default().with_topic_name(topic.topic_name);

@@ -1,12 +1,12 @@
 //! DescribeGroups (versions 0 to 6).
 
+use crate::acl::{Operation, Resource};
 use crate::coordinator::group::{Answer, Request};
 use crate::protocols::kafka::api::cluster::operations;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::entries::describe_all;
 use crate::protocols::kafka::wire::layout::{BOOL, Layout, STRINGS, Shape, shape};
 use crate::protocols::kafka::wire::text::text;
-use crate::security::{Operation, Resource};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::describe_groups_response::DescribedGroup;
 use kafka_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse, GroupId};

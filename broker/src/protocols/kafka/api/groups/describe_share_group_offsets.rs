@@ -2,16 +2,16 @@
 //! (KIP-932, KIP-1226), and in a field that other clients skip, how their queues are.
 
 use super::share_version;
-use crate::coordinator::group::share::leaders;
+use crate::acl::{Operation, Resource};
+use crate::api_error::Refused;
 use crate::coordinator::group::share::remote::ask_here;
 use crate::coordinator::group::share::topics::TopicsAsked;
-use crate::metadata::changes::Refused;
 use crate::peer_calls::{AskQueue, QueueAsked};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::entries::{describe_all, handle_all};
 use crate::protocols::kafka::wire::layout::{Layout, Shape};
 use crate::protocols::kafka::wire::text::text;
-use crate::security::{Operation, Resource};
+use crate::shares::leaders;
 use kafka_protocol::error::ResponseError;
 use std::collections::HashSet;
 use tidelog_proto_kafka::codec::encoded_size;
@@ -115,7 +115,7 @@ async fn describe_topic(
                 partition: *partition,
                 asked: Some(QueueAsked::Describe(())),
             });
-            let told = leaders::ask(&context.broker, group, asked.collect()).await;
+            let told = leaders::ask(&context.broker.shares, group, asked.collect()).await;
             let each = topic.partitions.iter().zip(told);
             let each = each.map(|(index, told)| match told.map(|told| told.description) {
                 Ok(Some(partition)) => partition,

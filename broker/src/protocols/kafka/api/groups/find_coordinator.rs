@@ -1,14 +1,16 @@
 //! FindCoordinator (versions 0 to 6): which broker leads the partition a key belongs to. The first
 //! request creates the internal topic.
 
-use crate::coordinator::topic::{self, CONSUMER_OFFSETS, TRANSACTION_STATE, partition_for};
+use crate::acl::{Operation, Resource};
+use crate::api_error::Refused;
+use crate::coordinator::topic;
+use crate::coordinator::topic::partition_for;
 use crate::coordinator::{LOOK_EVERY, PATIENCE};
-use crate::metadata::changes::Refused;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::topics::view::View;
 use crate::protocols::kafka::wire::layout::{INT8, Layout, STRING, STRINGS, Shape, shape};
 use crate::protocols::kafka::wire::text::text;
-use crate::security::{Operation, Resource};
+use crate::topic_name::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinatorResponse};

@@ -1,11 +1,11 @@
 //! Heartbeat (versions 0 to 4).
 
+use crate::acl::{Operation, Resource};
 use crate::coordinator::Unavailable;
 use crate::coordinator::group::{Answer, Request};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{INT32, Layout, STRING, Shape, shape};
 use crate::protocols::kafka::wire::text::owned;
-use crate::security::{Operation, Resource};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 

@@ -1,10 +1,10 @@
 //! JoinGroup (versions 0 to 9): parked until the group's members have come together.
 
+use crate::acl::{Operation, Resource};
 use crate::coordinator::group::{Answer, JoinRequest, Request};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{BYTES, INT32, Layout, STRING, Shape, shape, structs};
 use crate::protocols::kafka::wire::text::{owned, text};
-use crate::security::{Operation, Resource};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use uuid::Uuid;

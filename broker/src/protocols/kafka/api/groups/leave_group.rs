@@ -1,10 +1,10 @@
 //! LeaveGroup (versions 0 to 5): of one member, from version 3 on of several.
 
+use crate::acl::{Operation, Resource};
 use crate::coordinator::group::{Answer, Leaving, Request};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{Layout, STRING, Shape, shape, structs};
 use crate::protocols::kafka::wire::text::owned;
-use crate::security::{Operation, Resource};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::leave_group_response::MemberResponse;

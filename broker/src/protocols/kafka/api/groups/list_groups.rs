@@ -1,12 +1,12 @@
 //! ListGroups (versions 0 to 5): the groups this broker coordinates, as far as the client may
 //! describe them. Who may describe the cluster sees all.
 
+use crate::acl::{CLUSTER, Operation, Resource};
 use crate::coordinator::Unavailable;
 use crate::coordinator::group::{Answer, Request};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{Layout, STRINGS, Shape, shape};
 use crate::protocols::kafka::wire::text::text;
-use crate::security::{CLUSTER, Operation, Resource};
 use futures_util::future::join_all;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::list_groups_response::ListedGroup;

@@ -1,11 +1,11 @@
 //! OffsetCommit (versions 2 to 10).
 
+use crate::acl::{Operation, Resource};
 use crate::coordinator::group::{Answer, CommitOffset, CommitRequest, Request};
 use crate::metadata::MetadataImage;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{Layout, Shape};
 use crate::protocols::kafka::wire::text::{owned, text};
-use crate::security::{Operation, Resource};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,

@@ -1,5 +1,6 @@
 //! OffsetFetch (versions 1 to 10): of one group, from version 8 on of several.
 
+use crate::acl::{Operation, Resource};
 use crate::coordinator::group::{Answer, FetchRequest, FetchedOffset, FetchedTopic, Request};
 use crate::metadata::MetadataImage;
 use crate::protocols::kafka::api::context::RequestContext;
@@ -7,7 +8,6 @@ use crate::protocols::kafka::api::entries::describe_all;
 use crate::protocols::kafka::wire::layout::{Layout, Shape};
 use crate::protocols::kafka::wire::reply::codec_version;
 use crate::protocols::kafka::wire::text::text;
-use crate::security::{Operation, Resource};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,

@@ -1,14 +1,14 @@
 //! ShareGroupDescribe (version 1): share groups and their members (KIP-932).
 
 use super::share_version;
+use crate::acl::{Operation, Resource};
+use crate::api_error::Refused;
 use crate::coordinator::group::{Answer, Request};
-use crate::metadata::changes::Refused;
 use crate::protocols::kafka::api::cluster::operations;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::entries::describe_all;
 use crate::protocols::kafka::wire::layout::{BOOL, Layout, STRINGS, Shape, shape};
 use crate::protocols::kafka::wire::text::text;
-use crate::security::{Operation, Resource};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::share_group_describe_response::DescribedGroup;
 use kafka_protocol::messages::{GroupId, ShareGroupDescribeRequest, ShareGroupDescribeResponse};

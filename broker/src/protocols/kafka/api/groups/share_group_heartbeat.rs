@@ -1,13 +1,13 @@
 //! ShareGroupHeartbeat (version 1): a member of a share group (KIP-932).
 
 use super::share_version;
+use crate::acl::{Operation, Resource};
+use crate::api_error::Refused;
 use crate::coordinator::group::share::heartbeat::{Heartbeat, Reply};
 use crate::coordinator::group::{Answer, Request};
-use crate::metadata::changes::Refused;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{INT32, Layout, STRING, STRINGS, Shape, shape};
 use crate::protocols::kafka::wire::text::{owned, text};
-use crate::security::{Operation, Resource};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::share_group_heartbeat_response::{Assignment, TopicPartitions};
 use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};

@@ -1,6 +1,6 @@
 //! Whether there are share groups in this cluster.
 
-use crate::metadata::changes::Refused;
+use crate::api_error::Refused;
 use crate::metadata::features::SHARE_VERSION;
 use crate::protocols::kafka::api::context::RequestContext;
 use kafka_protocol::error::ResponseError;

@@ -1,17 +1,17 @@
 //! StreamsGroupDescribe (versions 0 and 1): streams groups, their topology and tasks (KIP-1071).
 
+use crate::acl::{Operation, Resource};
+use crate::api_error::Refused;
 use crate::coordinator::group::streams::assignor;
 use crate::coordinator::group::streams::describe::{DescribedMember, Description};
 use crate::coordinator::group::streams::tasks::{Assignment, TaskId, Tasks, by_subtopology};
 use crate::coordinator::group::streams::topology::{InternalTopic, Topology};
 use crate::coordinator::group::{Answer, Request};
-use crate::metadata::changes::Refused;
 use crate::protocols::kafka::api::cluster::operations;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::entries::describe_all;
 use crate::protocols::kafka::wire::layout::{Layout, Shape};
 use crate::protocols::kafka::wire::text::text;
-use crate::security::{Operation, Resource};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::protocol::StrBytes;
 use std::collections::BTreeMap;

@@ -3,7 +3,10 @@
 //! The topics that the application needs for itself are made here, before the answer, so that the
 //! member can begin at once.
 
+use crate::acl::{CLUSTER, Operation, Resource};
+use crate::api_error::Refused;
 use crate::config::check::{kept, topic_setting};
+use crate::controller::changes::{NewTopic, create_topic};
 use crate::coordinator::group::streams::endpoints::{EndpointTasks, Partitions};
 use crate::coordinator::group::streams::heartbeat::{Heartbeat, Reply, Status};
 use crate::coordinator::group::streams::member::Endpoint;
@@ -14,15 +17,14 @@ use crate::coordinator::group::streams::topology::{
     Copartitioned, InternalTopic, Subtopology, Topology,
 };
 use crate::coordinator::group::{Answer, Request};
-use crate::coordinator::topic::is_internal;
-use crate::metadata::changes::{NewTopic, Refused, check_topic_name, create_topic};
 use crate::metadata::features::STREAMS_VERSION;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::entries::handle_all;
 use crate::protocols::kafka::api::topics::mutation_quota::charge_topic;
 use crate::protocols::kafka::wire::layout::{Layout, Shape};
 use crate::protocols::kafka::wire::text::{owned, text};
-use crate::security::{CLUSTER, Operation, Resource};
+use crate::topic_name::check_topic_name;
+use crate::topic_name::is_internal;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::protocol::StrBytes;
 use std::collections::BTreeMap;

@@ -1,10 +1,10 @@
 //! SyncGroup (versions 0 to 5): a member fetches its assignment, the leader hands all of them in.
 
+use crate::acl::{Operation, Resource};
 use crate::coordinator::group::{Answer, Request, SyncRequest};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{BYTES, INT32, Layout, STRING, Shape, shape, structs};
 use crate::protocols::kafka::wire::text::owned;
-use crate::security::{Operation, Resource};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 

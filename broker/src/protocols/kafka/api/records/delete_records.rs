@@ -1,10 +1,10 @@
 //! DeleteRecords (versions 0 to 2): moves the log start on all replicas.
 
-use crate::coordinator::topic::is_internal;
+use crate::acl::{Operation, Resource};
 use crate::partitions::find::{find_led, find_topic};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{INT32, INT64, Layout, STRING, Shape, shape, structs};
-use crate::security::{Operation, Resource};
+use crate::topic_name::is_internal;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsTopicResult,

@@ -6,7 +6,7 @@
 
 use super::fetch_encode::{FetchAnswer, PartitionAnswer, TopicAnswer};
 use super::read_rights::Clearance;
-use crate::protocols::kafka::limits::ELEMENTS_MAX;
+use crate::connections::limits::ELEMENTS_MAX;
 use crate::protocols::kafka::wire::text::text;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::TopicName;

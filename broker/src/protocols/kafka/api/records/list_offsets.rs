@@ -1,14 +1,14 @@
 //! ListOffsets (versions 1 to 11): offsets by time, and the special timestamps.
 
-use crate::partitions::decompression::Slot;
+use crate::acl::{Operation, Resource};
 use crate::partitions::find::{find_led, find_topic};
+use crate::produce::decompression::Slot;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::entries::handle_all;
 use crate::protocols::kafka::api::repeated::take_repeated;
 use crate::protocols::kafka::wire::layout::{
     INT8, INT32, INT64, Layout, STRING, Shape, shape, structs,
 };
-use crate::security::{Operation, Resource};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::TopicName;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest};

@@ -1,9 +1,9 @@
 //! OffsetForLeaderEpoch (KIP-320): where an epoch ended, so that a client notices truncation.
 
+use crate::acl::{CLUSTER, Operation, Resource};
 use crate::partitions::find::{find_led, find_topic};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{INT32, Layout, STRING, Shape, shape, structs};
-use crate::security::{CLUSTER, Operation, Resource};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderEpochRequest;
 use kafka_protocol::messages::offset_for_leader_epoch_response::{

@@ -1,12 +1,13 @@
 //! Produce (versions 3 to 13): the answer waits for a majority.
 
+use crate::acl::{Operation, Resource};
+use crate::api_error::Refused;
 use crate::cluster::Cluster;
 use crate::coordinator::transaction::remote::is_passing;
 use crate::coordinator::transaction::verify::{Question, Unconfirmed};
 use crate::metadata::Topic;
-use crate::metadata::changes::Refused;
 use crate::partitions::find::{PartitionError, find_topic};
-use crate::partitions::produce::{Appending, ProduceError, Producing, RequestBudget, WrongRecord};
+use crate::produce::{Appending, ProduceError, Producing, RequestBudget, WrongRecord};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::entries::handle_all;
 use crate::protocols::kafka::api::topics::view::View;
@@ -15,7 +16,6 @@ use crate::protocols::kafka::wire::layout::{
 };
 use crate::protocols::kafka::wire::reply::{Answer, Head};
 use crate::protocols::kafka::wire::text::text;
-use crate::security::{Operation, Resource};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::produce_request::ProduceRequest;
 use kafka_protocol::messages::produce_response::{

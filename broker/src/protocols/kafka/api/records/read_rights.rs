@@ -4,8 +4,8 @@
 //! rules are asked again only when they have changed, or the session has.
 
 use super::fetch_session::{Asked, FIRST_WITH_IDS, SessionFetch};
+use crate::acl::{Operation, Principal, Resource};
 use crate::protocols::kafka::api::context::RequestContext;
-use crate::security::{Operation, Principal, Resource};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::FetchRequest;
 use std::collections::HashMap;

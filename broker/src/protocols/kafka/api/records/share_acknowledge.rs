@@ -3,7 +3,7 @@
 
 use super::share_acks::acknowledge;
 use super::share_member::{Leaders, admit, lock_ms};
-use crate::metadata::changes::Refused;
+use crate::api_error::Refused;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{Layout, Shape};
 use crate::protocols::kafka::wire::text::text;

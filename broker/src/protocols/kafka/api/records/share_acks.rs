@@ -1,7 +1,7 @@
 //! What members say of their records, in ShareFetch as in ShareAcknowledge.
 
 use super::share_member::{Readable, refused};
-use crate::metadata::changes::Refused;
+use crate::api_error::Refused;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::shares::sessions::{Place, ShareSession};
 use crate::shares::{AcknowledgeType, Acknowledgement, COMMITTED_WITHIN, ShareError, Unwritten};

@@ -7,7 +7,7 @@
 use super::share_acks::{Pending, acknowledge};
 use super::share_fetch_encode::{ShareAnswer, SharePartition, encode};
 use super::share_member::{Leaders, Readable, admit, lock_ms, refused};
-use crate::metadata::changes::Refused;
+use crate::api_error::Refused;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{Layout, Shape};
 use crate::protocols::kafka::wire::reply::{Answer, Head, Reply};

@@ -1,8 +1,8 @@
 //! Encodes the answer to a ShareFetch. All versions are alike, and flexible.
 
 use super::pieces::Pieces;
+use crate::api_error::Refused;
 use crate::metadata::BrokerMeta;
-use crate::metadata::changes::Refused;
 use crate::protocols::kafka::wire::reply::{Head, Reply, start};
 use crate::shares::Acquired;
 use bytes::BufMut;

@@ -1,12 +1,12 @@
 //! What ShareFetch and ShareAcknowledge have in common: who may ask, and who leads what.
 
 use super::fetch::endpoints;
-use crate::metadata::changes::Refused;
+use crate::acl::{Operation, Resource};
+use crate::api_error::Refused;
 use crate::metadata::features::SHARE_VERSION;
 use crate::metadata::{BrokerMeta, MetadataImage};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::topics::view::View;
-use crate::security::{Operation, Resource};
 use crate::shares::ShareError;
 use crate::shares::sessions::{Place, SessionError};
 use kafka_protocol::error::ResponseError;

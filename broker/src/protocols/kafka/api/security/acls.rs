@@ -1,10 +1,10 @@
 //! What the requests about rules (Kafka's ACLs) have in common.
 
-use crate::metadata::changes::Refused;
+use crate::acl::{Operation, Pattern, Patterns, Resource, RuleFilter};
+use crate::api_error::Refused;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{Field, INT8, STRING};
 use crate::protocols::kafka::wire::text::owned;
-use crate::security::{Operation, Pattern, Patterns, Resource, RuleFilter};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 

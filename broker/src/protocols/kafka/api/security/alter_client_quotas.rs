@@ -2,15 +2,16 @@
 //! those of others whatever comes of them.
 
 use super::quota_entities::{ADDRESS, CLIENT, USER};
+use crate::acl::Operation;
+use crate::api_error::Refused;
+use crate::controller::changes::propose;
 use crate::metadata::access::quotas::{AlterQuotas, Entity, QuotaRecord, Whose};
-use crate::metadata::changes::{Refused, propose};
 use crate::metadata::command::Command;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::structs;
 use crate::protocols::kafka::wire::layout::{BOOL, Field, INT64, Layout, STRING, Shape, shape};
 use crate::protocols::kafka::wire::text::text;
 use crate::quotas::Quota;
-use crate::security::Operation;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::{

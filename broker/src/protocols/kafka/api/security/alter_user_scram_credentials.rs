@@ -3,10 +3,12 @@
 //! A client sends its user's password salted, from which the broker makes what it keeps. A restore
 //! sends the keys themselves, in a tagged field ([`scram_keys`]).
 
+use crate::acl::Operation;
+use crate::api_error::Refused;
 use crate::cluster::Cluster;
+use crate::controller::changes::propose;
 use crate::metadata::access::tokens::AlterTokens;
 use crate::metadata::access::users::{AlterUsers, Credential, CredentialRecord, ScramHash};
-use crate::metadata::changes::{Refused, propose};
 use crate::metadata::command::{Command, Refusal, Reply};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::repeated::take_repeated;
@@ -14,7 +16,6 @@ use crate::protocols::kafka::wire::layout::{
     BYTES, INT8, INT32, Layout, STRING, Shape, shape, structs,
 };
 use crate::protocols::kafka::wire::text::text;
-use crate::security::Operation;
 use crate::security::sasl::credential::{self, ITERATIONS};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::alter_user_scram_credentials_request::{

@@ -1,12 +1,11 @@
 //! CreateAcls (versions 1 to 3): new rules. Each is made or refused by itself.
 
 use super::acls::{ACL, ALLOW, DENY, LITERAL, PREFIXED, check_enabled, invalid};
-use crate::metadata::access::rules;
-use crate::metadata::changes::Refused;
+use crate::acl::{CLUSTER, Operation, Pattern, Resource, Rule};
+use crate::api_error::Refused;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{Layout, Shape, shape, structs};
 use crate::protocols::kafka::wire::text::text;
-use crate::security::{CLUSTER, Operation, Pattern, Resource, Rule};
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::create_acls_response::AclCreationResult;
 use kafka_protocol::messages::{CreateAclsRequest, CreateAclsResponse};
@@ -44,7 +43,7 @@ async fn create(
     for asked in asked {
         refused.push(rule(asked).map(|rule| rules.push(rule)));
     }
-    let mut made = rules::create(&context.broker.cluster, &rules)
+    let mut made = crate::controller::acls::create(&context.broker.cluster, &rules)
         .await
         .into_iter();
     let each = refused.into_iter();

@@ -2,12 +2,13 @@
 //! else.
 
 use super::delegation_tokens::{NO_TIME, USER, change, may_ask, of_requester, secret};
+use crate::acl::{Operation, Resource};
 use crate::clock::now_ms;
 use crate::metadata::access::tokens::{AlterTokens, TokenRecord};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{INT64, Layout, STRING, Shape, shape, structs};
 use crate::protocols::kafka::wire::text::text;
-use crate::security::{Operation, Resource, tokens};
+use crate::security::tokens;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{CreateDelegationTokenRequest, CreateDelegationTokenResponse};
 use prost::Message as _;

@@ -1,12 +1,13 @@
 //! What the APIs of delegation tokens have in common (KIP-48).
 
+use crate::acl::Principal;
 use crate::clock::now_ms;
+use crate::controller::changes::{CATCH_UP_LIMIT, propose};
 use crate::metadata::access::tokens::{AlterTokens, TokenRecord};
-use crate::metadata::changes::{CATCH_UP_LIMIT, propose};
 use crate::metadata::command::{Command, Refusal};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::text::text;
-use crate::security::{Principal, tokens};
+use crate::security::tokens;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::protocol::StrBytes;
 

@@ -1,13 +1,13 @@
 //! DeleteAcls (versions 1 to 3): takes away the rules that filters find, and says which.
 
 use super::acls::{ACL, check_enabled, filter, pattern_type, permission_type};
-use crate::metadata::access::rules;
-use crate::metadata::changes::{CATCH_UP_LIMIT, Refused};
+use crate::acl::{Operation, Rule};
+use crate::api_error::Refused;
+use crate::controller::changes::CATCH_UP_LIMIT;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::entries::ResponseSize;
 use crate::protocols::kafka::wire::layout::{Layout, Shape, shape, structs};
 use crate::protocols::kafka::wire::text::text;
-use crate::security::{Operation, Rule};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::delete_acls_response::{
@@ -69,7 +69,7 @@ async fn delete(
         found.push(matches);
     }
     let all = found.iter().flatten().flatten().cloned();
-    let removed = rules::remove(cluster, all.collect()).await;
+    let removed = crate::controller::acls::remove(cluster, all.collect()).await;
     let each = found.into_iter().map(|found| {
         let found = found?.into_iter();
         // Somebody else may have been faster.

@@ -1,11 +1,12 @@
 //! DescribeAcls (versions 1 to 3): the rules that a filter finds.
 
 use super::acls::{ACL, check_enabled, filter, pattern_type, permission_type};
-use crate::metadata::changes::{CATCH_UP_LIMIT, Refused};
+use crate::acl::{Operation, Rule};
+use crate::api_error::Refused;
+use crate::controller::changes::CATCH_UP_LIMIT;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{Layout, Shape, shape};
 use crate::protocols::kafka::wire::text::text;
-use crate::security::{Operation, Rule};
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
 use kafka_protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};

@@ -1,12 +1,12 @@
 //! DescribeClientQuotas (versions 0 and 1): the quotas that are set, by whom they are for.
 
 use super::quota_entities::{ADDRESS, part, parts};
+use crate::acl::Operation;
+use crate::api_error::Refused;
 use crate::metadata::access::quotas::{Entity, Quotas, Whose};
-use crate::metadata::changes::Refused;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{BOOL, INT8, Layout, STRING, Shape, shape, structs};
 use crate::protocols::kafka::wire::text::text;
-use crate::security::Operation;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::describe_client_quotas_request::ComponentData;
 use kafka_protocol::messages::describe_client_quotas_response::{EntityData, EntryData, ValueData};

@@ -2,11 +2,12 @@
 //! lets in by them.
 
 use super::delegation_tokens::{USER, of_requester, secret};
+use crate::acl::{Operation, Resource};
 use crate::metadata::access::tokens::TokenRecord;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{Layout, STRING, Shape, shape, structs};
 use crate::protocols::kafka::wire::text::text;
-use crate::security::{Operation, Resource, tokens};
+use crate::security::tokens;
 use kafka_protocol::messages::describe_delegation_token_request::DescribeDelegationTokenOwner;
 use kafka_protocol::messages::describe_delegation_token_response::{
     DescribedDelegationToken, DescribedDelegationTokenRenewer,

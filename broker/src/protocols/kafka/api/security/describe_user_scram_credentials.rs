@@ -1,13 +1,14 @@
 //! DescribeUserScramCredentials (version 0): which users have a password, and for which mechanisms.
 //! With a tagged field, super users also get the keys ([`scram_keys`]).
 
+use crate::acl::Operation;
+use crate::api_error::Refused;
+use crate::audit::Change;
 use crate::metadata::access::users::User;
-use crate::metadata::changes::Refused;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::repeated::take_repeated;
 use crate::protocols::kafka::wire::layout::{Layout, STRING, Shape, shape, structs};
 use crate::protocols::kafka::wire::text::text;
-use crate::security::{Change, Operation};
 use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::describe_user_scram_credentials_response::{

@@ -1,14 +1,15 @@
 //! AlterPartitionReassignments (versions 0 and 1): begins, changes and cancels moves of partitions.
 //! Answered once the change is committed; the moves themselves take as long as their copies do.
 
-use crate::metadata::changes::{Refused, alter_reassignments};
+use crate::acl::Operation;
+use crate::api_error::Refused;
+use crate::controller::changes::alter_reassignments;
 use crate::metadata::command::ReassignmentChange;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{
     BOOL, INT32, INT32S, Layout, STRING, Shape, shape, structs,
 };
 use crate::protocols::kafka::wire::text::text;
-use crate::security::Operation;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::alter_partition_reassignments_response::{
     ReassignablePartitionResponse, ReassignableTopicResponse,

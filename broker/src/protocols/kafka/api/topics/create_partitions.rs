@@ -2,8 +2,9 @@
 
 use super::create_topics::AT_ONCE;
 use super::mutation_quota::charge_new;
-use crate::coordinator::topic::is_internal;
-use crate::metadata::changes::{Refused, create_partitions, leader_wait_limit};
+use crate::acl::{Operation, Resource};
+use crate::api_error::Refused;
+use crate::controller::changes::{create_partitions, leader_wait_limit};
 use crate::metadata::placement::Ahead;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::repeated::take_repeated;
@@ -11,7 +12,7 @@ use crate::protocols::kafka::wire::layout::{
     BOOL, INT32, INT32S, Layout, STRING, Shape, shape, structs,
 };
 use crate::protocols::kafka::wire::text::text;
-use crate::security::{Operation, Resource};
+use crate::topic_name::is_internal;
 use futures_util::future::join_all;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;

@@ -1,14 +1,15 @@
 //! CreateTopics (versions 2 to 7).
 
 use super::mutation_quota::charge_topic;
+use crate::acl::{CLUSTER, Operation, Resource};
+use crate::api_error::Refused;
 use crate::config::check::{kept, topic_setting};
 use crate::config::table::TOPIC;
 use crate::config::topic::{TopicSource, effective};
-use crate::metadata::Topic;
-use crate::metadata::changes::{
-    NewTopic, Refused, begin_topic, judged_by_current, leader_wait_limit, plan_topic,
-    wait_for_leaders,
+use crate::controller::changes::{
+    NewTopic, begin_topic, judged_by_current, leader_wait_limit, plan_topic, wait_for_leaders,
 };
+use crate::metadata::Topic;
 use crate::metadata::placement::Ahead;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::entries::ResponseSize;
@@ -17,7 +18,6 @@ use crate::protocols::kafka::wire::layout::{
     BOOL, INT16, INT32, INT32S, Layout, STRING, Shape, shape, structs,
 };
 use crate::protocols::kafka::wire::text::text;
-use crate::security::{CLUSTER, Operation, Resource};
 use futures_util::future::join_all;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
@@ -160,7 +160,12 @@ async fn create(
     let configs = TOPIC
         .iter()
         .map(|setting| {
-            let (value, source) = effective(setting, &new.configs, &cluster.config, &image);
+            let (value, source) = effective(
+                setting,
+                &new.configs,
+                &cluster.config,
+                &image.broker_configs,
+            );
             CreatableTopicConfigs::default()
                 .with_name(text(setting.name))
                 .with_value(Some(text(value)))

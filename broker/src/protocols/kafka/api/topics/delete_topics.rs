@@ -1,8 +1,9 @@
 //! DeleteTopics (versions 1 to 6): by name, or by id from version 6 on.
 
 use super::mutation_quota::charge;
-use crate::coordinator::topic::is_internal;
-use crate::metadata::changes::{Refused, delete_topic, judged_by_current};
+use crate::acl::{CLUSTER, Operation, Resource};
+use crate::api_error::Refused;
+use crate::controller::changes::{delete_topic, judged_by_current};
 use crate::metadata::image::Topic;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::entries::handle_all;
@@ -11,7 +12,7 @@ use crate::protocols::kafka::wire::layout::{
     INT32, Layout, STRING, STRINGS, Shape, UUID, shape, structs,
 };
 use crate::protocols::kafka::wire::text::text;
-use crate::security::{CLUSTER, Operation, Resource};
+use crate::topic_name::is_internal;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};

@@ -1,12 +1,12 @@
 //! DescribeTopicPartitions (KIP-966): topics page by page.
 
 use super::view::View;
+use crate::acl::{Operation, Resource};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{
     INT32, Layout, STRING, Shape, optional, shape, structs,
 };
 use crate::protocols::kafka::wire::text::text;
-use crate::security::{Operation, Resource};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
@@ -125,7 +125,7 @@ fn page(
         response.topics.push(
             described
                 .with_topic_id(topic.id)
-                .with_is_internal(crate::coordinator::topic::is_internal(&topic.name))
+                .with_is_internal(crate::topic_name::is_internal(&topic.name))
                 .with_partitions(partitions),
         );
         if end < topic.partitions.len() {

@@ -1,13 +1,13 @@
 //! ElectLeaders (versions 0 to 2): preferred leaders. An unclean election never happens here.
 
-use crate::metadata::changes::Refused;
+use crate::acl::Operation;
+use crate::api_error::Refused;
 use crate::peer_calls::{Outcome, TopicIndex};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{
     INT8, INT32, INT32S, Layout, STRING, Shape, shape, structs,
 };
 use crate::protocols::kafka::wire::text::text;
-use crate::security::Operation;
 use crate::upkeep::preferred;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};

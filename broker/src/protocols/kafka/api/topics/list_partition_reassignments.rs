@@ -1,11 +1,11 @@
 //! ListPartitionReassignments (version 0): partitions under way to other replicas.
 
+use crate::acl::Operation;
+use crate::api_error::Refused;
 use crate::metadata::PartitionMeta;
-use crate::metadata::changes::Refused;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{INT32, INT32S, Layout, STRING, Shape, shape, structs};
 use crate::protocols::kafka::wire::text::text;
-use crate::security::Operation;
 use kafka_protocol::messages::list_partition_reassignments_response::{
     OngoingPartitionReassignment, OngoingTopicReassignment,
 };

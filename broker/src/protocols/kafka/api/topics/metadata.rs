@@ -3,14 +3,16 @@
 use super::create_topics::check_right;
 use super::mutation_quota::charge_topic;
 use super::view::View;
-use crate::coordinator::topic::{self, is_internal};
+use crate::acl::{CLUSTER, Operation, Resource};
+use crate::controller::changes::{NewTopic, create_topic};
+use crate::coordinator::topic;
 use crate::metadata::Topic;
-use crate::metadata::changes::{NewTopic, check_topic_name, create_topic};
 use crate::protocols::kafka::api::cluster::operations;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{BOOL, Layout, STRING, Shape, UUID, shape, structs};
 use crate::protocols::kafka::wire::text::text;
-use crate::security::{CLUSTER, Operation, Resource};
+use crate::topic_name::check_topic_name;
+use crate::topic_name::is_internal;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use kafka_protocol::messages::metadata_response::{

@@ -1,9 +1,10 @@
 //! What making and deleting partitions takes of a client's quota.
 
-use crate::coordinator::topic::is_internal;
-use crate::metadata::changes::{NewTopic, Refused, judged_by_current, plan_topic};
+use crate::api_error::Refused;
+use crate::controller::changes::{NewTopic, judged_by_current, plan_topic};
 use crate::metadata::placement::Ahead;
 use crate::protocols::kafka::api::context::RequestContext;
+use crate::topic_name::is_internal;
 use kafka_protocol::error::ResponseError;
 
 /// Charges so many partitions. Clients of versions without an error for it are never `refused`:

@@ -2,11 +2,13 @@
 //! partition of `__consumer_offsets` they go to.
 
 use super::transactional;
-use crate::coordinator::topic::{self, CONSUMER_OFFSETS, partition_for};
+use crate::acl::{Operation, Resource};
+use crate::coordinator::topic;
+use crate::coordinator::topic::partition_for;
 use crate::coordinator::transaction::remote;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{INT16, INT64, Layout, STRING, Shape, shape};
-use crate::security::{Operation, Resource};
+use crate::topic_name::CONSUMER_OFFSETS;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 

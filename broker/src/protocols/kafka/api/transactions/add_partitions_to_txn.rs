@@ -3,14 +3,14 @@
 //! (KIP-890).
 
 use super::transactional;
-use crate::coordinator::topic::is_internal;
+use crate::acl::{Operation, Resource};
 use crate::coordinator::transaction::remote;
 use crate::coordinator::transaction::state::Identity;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{
     BOOL, INT16, INT32S, INT64, Layout, STRING, Shape, shape, structs,
 };
-use crate::security::{Operation, Resource};
+use crate::topic_name::is_internal;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use kafka_protocol::messages::add_partitions_to_txn_response::{

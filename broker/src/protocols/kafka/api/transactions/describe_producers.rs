@@ -4,13 +4,14 @@
 //! Any replica answers, as each knows them: `kafka-transactions find-hanging` asks one broker about
 //! all that it has.
 
-use crate::metadata::changes::{Refused, check_topic_name};
+use crate::acl::{Operation, Resource};
+use crate::api_error::Refused;
 use crate::partitions::find::{find_partition, find_topic};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::entries::ResponseSize;
 use crate::protocols::kafka::wire::layout::{INT32S, Layout, STRING, Shape, shape, structs};
 use crate::protocols::kafka::wire::text::text;
-use crate::security::{Operation, Resource};
+use crate::topic_name::check_topic_name;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::describe_producers_response::{
     PartitionResponse, ProducerState, TopicResponse,

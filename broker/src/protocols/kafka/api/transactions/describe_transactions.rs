@@ -1,12 +1,12 @@
 //! DescribeTransactions (version 0, KIP-664): transactional ids coordinated here.
 
+use crate::acl::{Operation, Resource};
 use crate::broker::Broker;
 use crate::coordinator::transaction::{Answer, Described, Request};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::entries::ResponseSize;
 use crate::protocols::kafka::wire::layout::{Layout, STRINGS, Shape, shape};
 use crate::protocols::kafka::wire::text::text;
-use crate::security::{Operation, Resource};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::describe_transactions_response::{TopicData, TransactionState};
 use kafka_protocol::messages::{

@@ -3,11 +3,11 @@
 //! next.
 
 use super::{init_producer_id, transactional};
+use crate::acl::{Operation, Resource};
 use crate::coordinator::transaction::state::{Identity, VERSION_2};
 use crate::coordinator::transaction::{Answer, Request};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{BOOL, INT16, INT64, Layout, STRING, Shape, shape};
-use crate::security::{Operation, Resource};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{EndTxnRequest, EndTxnResponse, ProducerId};
 

@@ -2,12 +2,12 @@
 //! out an id never used before; with one, its coordinator does, and fences whoever had it.
 
 use super::transactional;
+use crate::acl::{Operation, Resource};
 use crate::broker::Broker;
 use crate::coordinator::transaction::state::Identity;
 use crate::coordinator::transaction::{Answer, Request};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{INT16, INT32, INT64, Layout, STRING, Shape, shape};
-use crate::security::{Operation, Resource};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
 

@@ -1,12 +1,12 @@
 //! ListTransactions (versions 0 to 2; KIP-664, KIP-1152): all transactional ids coordinated here.
 
+use crate::acl::{Operation, Resource};
 use crate::coordinator::Unavailable;
 use crate::coordinator::transaction::{Answer, Filters, Request};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{INT64, INT64S, Layout, STRING, STRINGS, Shape, shape};
 use crate::protocols::kafka::wire::text::text;
 use crate::re2::{self, Names};
-use crate::security::{Operation, Resource};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::list_transactions_response::TransactionState;
 use kafka_protocol::messages::{

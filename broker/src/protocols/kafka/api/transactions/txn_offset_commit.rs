@@ -1,17 +1,18 @@
 //! TxnOffsetCommit (versions 0 to 6): committed offsets that become visible with their transaction.
 
 use super::transactional;
+use crate::acl::{Operation, Resource};
 use crate::broker::Broker;
 use crate::coordinator::group::{
     Answer, CommitOffset, CommitRequest, Confirmed, Request, TxnCommitRequest,
 };
-use crate::coordinator::topic::{CONSUMER_OFFSETS, partition_for};
+use crate::coordinator::topic::partition_for;
 use crate::coordinator::transaction::remote::{self, Retry};
 use crate::metadata::MetadataImage;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{Layout, Shape};
 use crate::protocols::kafka::wire::text::{owned, text};
-use crate::security::{Operation, Resource};
+use crate::topic_name::CONSUMER_OFFSETS;
 use kafka_protocol::error::ResponseError;
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;

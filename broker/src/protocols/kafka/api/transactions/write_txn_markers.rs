@@ -1,12 +1,12 @@
 //! WriteTxnMarkers (versions 1 and 2): ends a transaction in partitions led here. Brokers of this
 //! cluster use their own channel; this is for tools that end a hanging transaction (KIP-664).
 
-use crate::coordinator::topic::is_internal;
+use crate::acl::{CLUSTER, Operation, Resource};
 use crate::coordinator::transaction::markers::{self, TxnMarker};
 use crate::partitions::find::{find_led, find_topic};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{Layout, Shape};
-use crate::security::{CLUSTER, Operation, Resource};
+use crate::topic_name::is_internal;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::write_txn_markers_response::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,

@@ -8,8 +8,8 @@ use axum::response::Response;
 use axum::routing::post;
 use std::collections::HashMap;
 use std::sync::Arc;
-use tidelog_values::quota::{percentage, positive, rate, size};
 use tidelog_client::{Admin, Operation, Quota, QuotaEntity, QuotaName, ResourceKind};
+use tidelog_values::quota::{percentage, positive, rate, size};
 
 /// Of a user, as the form has it.
 pub struct Limit {

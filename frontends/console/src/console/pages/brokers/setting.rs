@@ -11,8 +11,8 @@ use axum::response::Response;
 use axum::routing::get;
 use serde::Deserialize;
 use std::sync::Arc;
-use tidelog_values::units::plain_number;
 use tidelog_client::{ConfigChange, ConfigExplained, ConfigResource, ConfigSource, Operation};
+use tidelog_values::units::plain_number;
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new().route(

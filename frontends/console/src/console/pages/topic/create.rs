@@ -12,8 +12,8 @@ use axum::routing::get;
 use serde::Deserialize;
 use std::str::FromStr;
 use std::sync::Arc;
-use tidelog_values::units::{duration_ms, plain_number, size_bytes};
 use tidelog_client::{ConfigResource, NewTopic, Operation, ResourceKind};
+use tidelog_values::units::{duration_ms, plain_number, size_bytes};
 
 pub fn routes() -> Router<Arc<Console>> {
     // Below `/ui/topics/` every name is a topic's.

@@ -11,9 +11,9 @@ use axum::routing::get;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use tidelog_client::{Error, ErrorCode, PartitionContents, StartPosition, TopicPartition};
 use tidelog_values::date_time::now_ms;
 use tidelog_values::position::{Place, place};
-use tidelog_client::{Error, ErrorCode, PartitionContents, StartPosition, TopicPartition};
 
 /// More partitions are only counted.
 const ROWS: usize = 50;

@@ -1,5 +1,5 @@
 use super::*;
-use crate::security::Principal;
+use crate::acl::Principal;
 use bytes::Bytes;
 use kafka_protocol::messages::fetch_request::{FetchTopic, ForgottenTopic};
 

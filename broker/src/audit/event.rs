@@ -1,0 +1,195 @@
+//! What the audit log says of one event.
+
+use crate::escape::needs_escape;
+use crate::security::{Decision, Reason};
+use serde::Serialize;
+use std::net::IpAddr;
+
+/// Longest text of an event, in bytes. Names come from clients, who may send long ones.
+const TEXT_MAX: usize = 500;
+/// The same for what a change asks.
+const ASKED_MAX: usize = 4_000;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Kind {
+    /// Somebody wanted to do something, and was or was not allowed to.
+    Access,
+    Login,
+    /// Users, rules, quotas or settings are changed, or not.
+    Change,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Outcome {
+    Allowed,
+    Denied,
+    Done,
+    Failed,
+}
+
+/// In the order in which people read it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Event {
+    pub event: Kind,
+    pub result: Outcome,
+    pub principal: String,
+    pub address: IpAddr,
+    pub listener: String,
+    /// Kafka's name of the request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub api: Option<String>,
+    /// How somebody logs in.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mechanism: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub operation: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub resource: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// Of a change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub asked: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+}
+
+/// One line of the log.
+#[derive(Debug, Clone, Serialize)]
+struct Line<'a> {
+    time: String,
+    #[serde(flatten)]
+    event: &'a Event,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    repeated: Option<u64>,
+}
+
+#[derive(Serialize)]
+struct Lost {
+    time: String,
+    event: &'static str,
+    count: u64,
+}
+
+impl Event {
+    /// Its memory.
+    pub fn bytes(&self) -> usize {
+        let texts = [
+            &self.api,
+            &self.mechanism,
+            &self.operation,
+            &self.resource,
+            &self.name,
+            &self.asked,
+            &self.reason,
+        ];
+        let texts = texts.into_iter().flatten().map(String::len);
+        size_of::<Event>() + self.principal.len() + self.listener.len() + texts.sum::<usize>()
+    }
+
+    /// As a line of JSON: at `at_ms`, and as often again since the line before that says the same.
+    pub fn line(&self, at_ms: i64, repeated: u64) -> String {
+        json(&Line {
+            time: time(at_ms),
+            event: self,
+            repeated: (repeated > 0).then_some(repeated),
+        })
+    }
+}
+
+/// The line that stands where others are missing.
+pub fn lost_line(at_ms: i64, count: u64) -> String {
+    let time = time(at_ms);
+    json(&Lost {
+        time,
+        event: "lost",
+        count,
+    })
+}
+
+fn time(at_ms: i64) -> String {
+    let time = jiff::Timestamp::from_millisecond(at_ms);
+    time.map_or_else(|_| at_ms.to_string(), |time| format!("{time:.3}"))
+}
+
+/// With its end. Terminals take some characters for commands that JSON allows in texts.
+fn json(line: &impl Serialize) -> String {
+    let text = serde_json::to_string(line).unwrap_or_default();
+    let mut safe = String::with_capacity(text.len() + 1);
+    for c in text.chars() {
+        if needs_escape(c) {
+            safe += &format!("\\u{:04x}", u32::from(c));
+        } else {
+            safe.push(c);
+        }
+    }
+    safe.push('\n');
+    safe
+}
+
+/// The beginning of a text that somebody else has written.
+pub fn short(text: &str) -> String {
+    cut(text, TEXT_MAX)
+}
+
+/// The beginning of what is asked.
+pub fn short_asked(text: &str) -> String {
+    cut(text, ASKED_MAX)
+}
+
+fn cut(text: &str, max: usize) -> String {
+    match text.len() > max {
+        true => format!("{}…", &text[..text.floor_char_boundary(max)]),
+        false => text.to_owned(),
+    }
+}
+
+/// What has decided, for people.
+pub fn reason(decision: &Decision) -> String {
+    match &decision.reason {
+        Reason::NoAccessControl => "there is no access control".to_owned(),
+        Reason::SuperUser => "a super user".to_owned(),
+        Reason::Rule(rule) => short(&rule.to_string()),
+        Reason::NoRules => format!(
+            "no rule is for it, and allow.everyone.if.no.acl.found = {}",
+            decision.is_allowed
+        ),
+        Reason::Unmentioned => "no rule allows it".to_owned(),
+        Reason::NotLoaded => "the broker does not know the rules yet".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_is_json_whatever_clients_write() {
+        let name = "a\n\u{1b}[2J\u{9b}\u{2028}\"}".to_owned() + &"ü".repeat(TEXT_MAX);
+        let event = Event {
+            event: Kind::Access,
+            result: Outcome::Denied,
+            principal: "User:ann".to_owned(),
+            address: [127, 0, 0, 1].into(),
+            listener: "SASL_SSL".to_owned(),
+            api: Some("Produce".to_owned()),
+            mechanism: None,
+            operation: Some("Write".to_owned()),
+            resource: Some("Topic".to_owned()),
+            name: Some(short(&name)),
+            asked: None,
+            reason: None,
+        };
+        let line = event.line(1_700_000_000_007, 3);
+        assert!(line.starts_with("{\"time\":\"2023-11-14T22:13:20.007Z\",\"event\":\"access\""));
+        let text = line.strip_suffix('\n').expect("a whole line");
+        assert!(!text.chars().any(needs_escape));
+        let read: serde_json::Value = serde_json::from_str(text).expect("JSON");
+        let kept = read["name"].as_str().expect("a name");
+        assert!(kept.len() <= TEXT_MAX + 3 && name.starts_with(kept.trim_end_matches('…')));
+        assert_eq!(read["repeated"], 3);
+        assert!(!event.line(0, 0).contains("repeated"));
+    }
+}

@@ -1,0 +1,472 @@
+//! The audit log: who was refused what, who has logged in, and who has changed what. A line of JSON
+//! an event, in a file of its own (`audit.log.file`) or in the broker's log.
+//!
+//! Events wait in a [`queue`], and a thread writes them. Where it cannot, events are lost and
+//! counted, and clients notice nothing, unless `audit.log.required` says that nothing may happen
+//! that is not written down. In that case a request that produces events faster than the thread
+//! writes them waits for it. One client's [`denials`] are summarized beyond a limit.
+
+mod denials;
+mod event;
+mod file;
+mod queue;
+
+use crate::acl::principal::Principal;
+use crate::acl::rights::Right;
+use crate::blocking::blocking;
+use crate::clock::now_ms;
+use crate::config::BrokerConfig;
+use crate::listeners::listener::Listener;
+use crate::listeners::session::Session;
+use crate::security::access_control::Decision;
+use denials::DenialBudgets;
+use event::{Event, Kind, Outcome, lost_line, reason, short, short_asked};
+use file::LogFile;
+use parking_lot::{Condvar, Mutex, MutexGuard};
+use queue::{Noted, Queue};
+use std::collections::VecDeque;
+use std::hash::{BuildHasher as _, RandomState};
+use std::io;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+/// Memory of events that wait.
+const QUEUE_BYTES: usize = 4 << 20;
+const PAUSE: Duration = Duration::from_secs(1);
+/// A writer that takes no events for this long counts as stalled.
+const STALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often the broker's log says that the audit log cannot be written.
+const COMPLAIN_EVERY: Duration = Duration::from_secs(60);
+const NAMES_OMITTED: &str = "too many different denials of this client; names are omitted";
+
+pub struct Audit {
+    /// Whether anything but logins by password or token is noted.
+    is_on: bool,
+    notes_allowed: bool,
+    /// Makes keys of events.
+    keys: RandomState,
+    shared: Arc<Shared>,
+}
+
+struct Shared {
+    /// `None`: the broker's log.
+    path: Option<PathBuf>,
+    is_required: bool,
+    max_bytes: usize,
+    /// Before the next look at what is counted, or the next attempt to write.
+    pause: Duration,
+    state: Mutex<State>,
+    changed: Condvar,
+    /// Nothing may happen, as it could not be noted.
+    is_stuck: AtomicBool,
+    written: AtomicU64,
+    lost: AtomicU64,
+}
+
+struct State {
+    queue: Queue,
+    denials: DenialBudgets,
+    /// How often the writer has emptied the queue.
+    takes: u64,
+    /// The last write failed or does not return, so waiting for the writer is pointless.
+    is_stalled: bool,
+    is_running: bool,
+    is_closing: bool,
+}
+
+/// What `/metrics` tells.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Counts {
+    pub written: u64,
+    pub lost: u64,
+}
+
+/// A change of users, rules, quotas or settings that a client has asked for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Change {
+    /// Kind and name of what is changed.
+    pub resource: &'static str,
+    pub name: String,
+    /// Without secrets.
+    pub asked: String,
+    /// Why nothing has changed.
+    pub refused: Option<String>,
+}
+
+impl Audit {
+    /// As the settings say. Costs nothing until something happens.
+    ///
+    /// # Errors
+    /// When the log is required and its file cannot be opened.
+    pub fn of(config: &BrokerConfig) -> Result<Audit, String> {
+        let fixed = &config.fixed;
+        let path = Some(PathBuf::from(&fixed.audit_log_file));
+        let path = path.filter(|path| !path.as_os_str().is_empty());
+        let is_on = path.is_some() || !fixed.authorizer_class_name.is_empty();
+        let is_required = fixed.audit_log_required;
+        let mut audit = Audit::new(path, is_required, (QUEUE_BYTES, PAUSE));
+        (audit.is_on, audit.notes_allowed) = (is_on, fixed.audit_log_allowed);
+        let opened = audit.shared.path.as_deref().map(LogFile::new);
+        match opened.map(|mut file| file.current()) {
+            Some(Err(error)) if is_required => {
+                return Err(format!(
+                    "audit.log.file = {}: {error}; with audit.log.required = true there is no \
+                     broker without it",
+                    fixed.audit_log_file
+                ));
+            }
+            Some(Err(error)) => audit.shared.complain(&error),
+            _ => {}
+        }
+        Ok(audit)
+    }
+
+    fn new(
+        path: Option<PathBuf>,
+        is_required: bool,
+        (max_bytes, pause): (usize, Duration),
+    ) -> Audit {
+        // What is under way when the queue is full finds room for its events all the same.
+        let room = if is_required { 2 } else { 1 };
+        let state = State {
+            queue: Queue::new(room * max_bytes),
+            denials: DenialBudgets::default(),
+            takes: 0,
+            is_stalled: false,
+            is_running: false,
+            is_closing: false,
+        };
+        let shared = Shared {
+            path,
+            is_required,
+            max_bytes,
+            pause,
+            state: Mutex::new(state),
+            changed: Condvar::new(),
+            is_stuck: AtomicBool::new(false),
+            written: AtomicU64::new(0),
+            lost: AtomicU64::new(0),
+        };
+        Audit {
+            is_on: true,
+            notes_allowed: false,
+            keys: RandomState::new(),
+            shared: Arc::new(shared),
+        }
+    }
+
+    /// Notes what was decided about a request.
+    pub fn decided(
+        &self,
+        session: &Session,
+        api: &str,
+        (right, name): (Right, &str),
+        decision: &Decision,
+    ) {
+        if !self.is_on || (decision.is_allowed && !self.notes_allowed) {
+            return;
+        }
+        let (principal, address) = (&session.principal, session.peer.ip().to_canonical());
+        let listener = &*session.listener.name;
+        let what = (api, right, name, decision.is_allowed);
+        let who = (principal.as_text(), address, listener);
+        let key = self.keys.hash_one((Kind::Access, who, what));
+        let event = |name: Option<&str>, reason: String| Event {
+            event: Kind::Access,
+            result: match decision.is_allowed {
+                true => Outcome::Allowed,
+                false => Outcome::Denied,
+            },
+            api: Some(api.to_owned()),
+            operation: Some(format!("{:?}", right.operation)),
+            resource: Some(format!("{:?}", right.resource)),
+            name: name.map(short),
+            reason: Some(reason),
+            ..by(principal, session.peer, &session.listener)
+        };
+        self.enqueue(|state, now_ms| {
+            let client = || self.keys.hash_one((principal.as_text(), address));
+            let is_named = decision.is_allowed
+                || state.queue.is_recent(key)
+                || state.denials.take(client(), now_ms);
+            if is_named {
+                let named = || event(Some(name), reason(decision));
+                return state.queue.note(Some(key), now_ms, named);
+            }
+            let key = self.keys.hash_one((Kind::Access, who, api, right));
+            let summary = || event(None, NAMES_OMITTED.to_owned());
+            state.queue.note_summary(key, now_ms, summary)
+        });
+    }
+
+    /// Notes that somebody has logged in, or why not. Who has failed is `principal` by the name
+    /// that was claimed. The reason is for whoever runs the broker; clients may be told less.
+    pub fn login(
+        &self,
+        principal: &Principal,
+        (peer, listener): (SocketAddr, &Listener),
+        mechanism: &str,
+        outcome: Result<(), &str>,
+    ) {
+        let who = (principal.as_text(), peer.ip().to_canonical());
+        let what = (&*listener.name, mechanism, outcome);
+        let key = self.keys.hash_one((Kind::Login, who, what));
+        self.note(Some(key), || Event {
+            event: Kind::Login,
+            result: match outcome {
+                Ok(()) => Outcome::Allowed,
+                Err(_) => Outcome::Denied,
+            },
+            mechanism: Some(short(mechanism)),
+            reason: outcome.err().map(short),
+            ..by(principal, peer, listener)
+        });
+    }
+
+    /// Whether anything but logins by password or token is noted.
+    pub fn is_on(&self) -> bool {
+        self.is_on
+    }
+
+    /// Notes a client whose certificate has told who it is.
+    pub fn recognized(&self, session: &Session) {
+        if self.is_on && session.principal != Principal::anonymous() {
+            let way = (session.peer, &*session.listener);
+            self.login(&session.principal, way, "SSL", Ok(()));
+        }
+    }
+
+    /// Notes what a client has changed, or could not change.
+    pub fn changed(&self, session: &Session, api: &str, change: &Change) {
+        self.note(None, || Event {
+            event: Kind::Change,
+            result: match &change.refused {
+                None => Outcome::Done,
+                Some(_) => Outcome::Failed,
+            },
+            api: Some(api.to_owned()),
+            resource: Some(change.resource.to_owned()),
+            name: Some(short(&change.name)),
+            asked: Some(short_asked(&change.asked)),
+            reason: change.refused.as_deref().map(short),
+            ..by(&session.principal, session.peer, &session.listener)
+        });
+    }
+
+    /// Why no request may be served, if that is so: what it does could not be written down.
+    pub fn refusal(&self) -> Option<&'static str> {
+        let is_stuck = self.shared.is_stuck.load(Ordering::Relaxed);
+        is_stuck.then_some(
+            "audit.log.required = true, and the audit log cannot be written: make room for \
+             audit.log.file, or let the broker write there",
+        )
+    }
+
+    pub fn counts(&self) -> Counts {
+        Counts {
+            written: self.shared.written.load(Ordering::Relaxed),
+            lost: self.shared.lost.load(Ordering::Relaxed),
+        }
+    }
+
+    /// Waits, for as long as `limit`, until all is written, and ends the thread. Blocks.
+    pub fn close(&self, limit: Duration) {
+        let deadline = Instant::now() + limit;
+        let mut state = self.shared.state.lock();
+        state.is_closing = true;
+        self.shared.changed.notify_all();
+        while state.is_running {
+            let waited = self.shared.changed.wait_until(&mut state, deadline);
+            if waited.timed_out() {
+                return;
+            }
+        }
+    }
+
+    fn note(&self, key: Option<u64>, event: impl FnOnce() -> Event) {
+        self.enqueue(|state, now_ms| state.queue.note(key, now_ms, event));
+    }
+
+    /// Calls `add` with the current time to queue one event. It returns whether there was room.
+    fn enqueue(&self, add: impl FnOnce(&mut State, i64) -> bool) {
+        let shared = &self.shared;
+        let mut state = shared.lock_with_room();
+        let has_room = !state.is_closing && add(&mut state, now_ms());
+        if !has_room {
+            shared.lost.fetch_add(1, Ordering::Relaxed);
+            return;
+        }
+        shared.judge(&state);
+        if state.is_running {
+            shared.changed.notify_all();
+            return;
+        }
+        let writer = shared.clone();
+        let thread = std::thread::Builder::new().name("audit".to_owned());
+        match thread.spawn(move || writer.run()) {
+            Ok(_) => state.is_running = true,
+            Err(error) => tracing::error!("the audit log has no thread to write it: {error}"),
+        }
+    }
+}
+
+impl Drop for Audit {
+    fn drop(&mut self) {
+        self.shared.state.lock().is_closing = true;
+        self.shared.changed.notify_all();
+    }
+}
+
+/// What all events of a client have.
+fn by(principal: &Principal, peer: SocketAddr, listener: &Listener) -> Event {
+    Event {
+        event: Kind::Access,
+        result: Outcome::Allowed,
+        principal: short(principal.as_text()),
+        address: peer.ip().to_canonical(),
+        listener: listener.name.clone(),
+        api: None,
+        mechanism: None,
+        operation: None,
+        resource: None,
+        name: None,
+        asked: None,
+        reason: None,
+    }
+}
+
+impl Shared {
+    /// Locks the state. If the log is required and the queue is half full, first waits for the
+    /// writer: on a sound disk a burst then slows its client down, and no request is refused.
+    fn lock_with_room(&self) -> MutexGuard<'_, State> {
+        let state = self.state.lock();
+        let can_wait = |state: &State| state.is_running && !state.is_stalled && !state.is_closing;
+        if !self.is_required || state.queue.bytes() < self.max_bytes / 2 || !can_wait(&state) {
+            return state;
+        }
+        let takes = state.takes;
+        drop(state);
+        blocking(|| {
+            let deadline = Instant::now() + STALL_TIMEOUT;
+            let mut state = self.state.lock();
+            while state.takes == takes && can_wait(&state) {
+                if self.changed.wait_until(&mut state, deadline).timed_out() {
+                    state.is_stalled = state.takes == takes;
+                }
+            }
+        });
+        self.state.lock()
+    }
+
+    /// Sees whether requests have to be refused.
+    fn judge(&self, state: &State) {
+        let is_stuck = self.is_required && state.queue.bytes() >= self.max_bytes;
+        if self.is_stuck.swap(is_stuck, Ordering::Relaxed) != is_stuck {
+            match is_stuck {
+                true => tracing::error!("requests are refused until the audit log can be written"),
+                false => tracing::info!("requests are served again: the audit log can be written"),
+            }
+        }
+    }
+
+    /// The thread.
+    fn run(&self) {
+        let mut log = self.path.as_deref().map(LogFile::new);
+        let (mut lines, mut told_lost) = (VecDeque::new(), 0);
+        let mut complained = None;
+        loop {
+            let is_last = self.next(&mut lines);
+            let outcome = self.write(&mut log, &mut lines);
+            let lost = self.lost.load(Ordering::Relaxed);
+            match outcome {
+                Ok(()) if lost > told_lost => {
+                    let line = lost_line(now_ms(), lost - told_lost);
+                    if self.write(&mut log, &mut [line].into()).is_ok() {
+                        told_lost = lost;
+                    }
+                }
+                Ok(()) => {}
+                Err(error) => {
+                    self.state.lock().is_stalled = true;
+                    self.changed.notify_all();
+                    if complained.is_none_or(|at: Instant| at.elapsed() > COMPLAIN_EVERY) {
+                        complained = Some(Instant::now());
+                        self.complain(&error);
+                    }
+                    if !self.is_required || is_last {
+                        self.lost.fetch_add(lines.len() as u64, Ordering::Relaxed);
+                        lines.clear();
+                    }
+                }
+            }
+            if is_last {
+                break;
+            }
+        }
+        self.state.lock().is_running = false;
+        self.changed.notify_all();
+    }
+
+    /// Waits for events, and adds their lines to those that could not be written. Returns whether
+    /// they are the last.
+    fn next(&self, lines: &mut VecDeque<String>) -> bool {
+        let mut state = self.state.lock();
+        if !lines.is_empty() {
+            let again = Instant::now() + self.pause;
+            while !state.is_closing && !self.changed.wait_until(&mut state, again).timed_out() {}
+            if !state.is_closing {
+                return false;
+            }
+        }
+        loop {
+            let is_closing = state.is_closing;
+            state.queue.sum_up(now_ms(), is_closing);
+            if is_closing || !state.queue.is_empty() {
+                break;
+            }
+            match state.queue.counts() {
+                true => drop(self.changed.wait_for(&mut state, self.pause)),
+                false => self.changed.wait(&mut state),
+            }
+        }
+        let noted = state.queue.take();
+        state.takes += 1;
+        state.is_stalled = false;
+        self.changed.notify_all();
+        self.judge(&state);
+        let is_last = state.is_closing;
+        drop(state);
+        lines.extend(noted.iter().map(Noted::line));
+        is_last
+    }
+
+    fn write(&self, log: &mut Option<LogFile>, lines: &mut VecDeque<String>) -> io::Result<()> {
+        let count = lines.len();
+        let outcome = match log {
+            Some(file) => file.write(lines),
+            None => {
+                let texts = lines.drain(..);
+                texts.for_each(|line| tracing::info!("{}", line.trim_end()));
+                Ok(())
+            }
+        };
+        let written = count - lines.len();
+        self.written.fetch_add(written as u64, Ordering::Relaxed);
+        outcome
+    }
+
+    fn complain(&self, error: &io::Error) {
+        let shown = self.path.as_deref().unwrap_or(Path::new("")).display();
+        let consequence = match self.is_required {
+            true => "when too many events wait, requests are refused (audit.log.required)",
+            false => "events are lost",
+        };
+        tracing::error!("cannot write to audit.log.file = {shown}: {error}; {consequence}");
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,177 @@
+use super::*;
+use crate::acl::{Operation, Resource};
+use crate::security::Reason;
+use std::cell::Cell;
+use std::fs;
+use std::ops::Range;
+
+const LIMIT: Duration = Duration::from_secs(10);
+
+/// An audit log of a few events at a time.
+fn audit(path: &Path, is_required: bool) -> Audit {
+    let sizes = (2_000, Duration::from_millis(1));
+    Audit::new(Some(path.to_owned()), is_required, sizes)
+}
+
+/// Somebody fails to log in by each of these names.
+fn fail(audit: &Audit, names: Range<u64>) {
+    let listener = Listener::of(&BrokerConfig::default(), "OUT");
+    let peer = ([127, 0, 0, 1], 5).into();
+    for number in names {
+        let user = Principal::named(&format!("user-{number}"));
+        audit.login(&user, (peer, &listener), "PLAIN", Err("wrong password"));
+    }
+}
+
+fn until(what: &str, is_so: impl Fn() -> bool) {
+    let deadline = Instant::now() + LIMIT;
+    while !is_so() {
+        assert!(Instant::now() < deadline, "{what}");
+        std::thread::sleep(Duration::from_millis(1));
+    }
+}
+
+#[test]
+fn what_cannot_be_written_is_lost_counted_and_told_later() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = folder.path().join("logs/audit");
+    let audit = audit(&path, false);
+    fail(&audit, 0..100);
+    until("all is lost", || audit.counts().lost == 100);
+    assert_eq!((audit.refusal(), audit.counts().written), (None, 0));
+
+    fs::create_dir(folder.path().join("logs")).expect("made");
+    fail(&audit, 100..101);
+    until("two lines", || audit.counts().written == 2);
+    let text = fs::read_to_string(&path).expect("there");
+    for part in [
+        "\"event\":\"login\",\"result\":\"denied\",\"principal\":\"User:user-100\"",
+        "\"address\":\"127.0.0.1\",\"listener\":\"OUT\",\"mechanism\":\"PLAIN\"",
+        "\"reason\":\"wrong password\"}\n",
+        "\"event\":\"lost\",\"count\":100}\n",
+    ] {
+        assert!(text.contains(part), "{text}");
+    }
+}
+
+#[test]
+fn only_a_required_log_refuses_requests_and_it_loses_nothing() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = folder.path().join("logs/audit");
+    let audit = audit(&path, true);
+    let names = Cell::new(0);
+    let fail_anew = |times| fail(&audit, names.replace(names.get() + times)..names.get());
+    fail_anew(1);
+    assert_eq!(audit.refusal(), None, "there is room");
+    until("the queue is full", || {
+        fail_anew(4);
+        audit.refusal().is_some()
+    });
+    fs::create_dir(folder.path().join("logs")).expect("made");
+    until("it goes on", || audit.refusal().is_none());
+    audit.close(LIMIT);
+    let text = fs::read_to_string(&path).expect("there");
+    assert_eq!(text.lines().count() as u64, names.get());
+    let (written, lost) = (names.get(), 0);
+    assert_eq!(audit.counts(), Counts { written, lost });
+}
+
+#[test]
+fn a_closed_log_has_all_that_happened() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = folder.path().join("audit");
+    let audit = Audit::new(Some(path.clone()), false, (1 << 20, PAUSE));
+    for _ in 0..5 {
+        fail(&audit, 0..2);
+    }
+    audit.close(LIMIT);
+    let text = fs::read_to_string(&path).expect("there");
+    assert_eq!(text.lines().count(), 4, "{text}");
+    assert_eq!(text.matches("\"repeated\":4").count(), 2, "{text}");
+}
+
+#[test]
+fn permissions_are_noted_only_if_asked_for() {
+    let folder = tempfile::tempdir().expect("a folder");
+    for notes_allowed in [false, true] {
+        let path = folder.path().join(notes_allowed.to_string());
+        let mut audit = Audit::new(Some(path.clone()), false, (1 << 20, PAUSE));
+        audit.notes_allowed = notes_allowed;
+        let listener = Listener::of(&BrokerConfig::default(), "IN");
+        let peer = ([10, 0, 0, 7], 5).into();
+        let ann = Session::new(Principal::named("ann"), peer, Arc::new(listener));
+        let right = Right {
+            operation: Operation::Read,
+            resource: Resource::Topic,
+        };
+        for (is_allowed, reason) in [(true, Reason::SuperUser), (false, Reason::Unmentioned)] {
+            let decision = Decision { is_allowed, reason };
+            audit.decided(&ann, "Fetch", (right, "t"), &decision);
+        }
+        audit.recognized(&ann);
+        audit.close(LIMIT);
+        let text = fs::read_to_string(&path).expect("there");
+        for (part, is_there) in [
+            (
+                "\"result\":\"allowed\",\"principal\":\"User:ann\",\"address\":\"10.0.0.7\"",
+                true,
+            ),
+            (
+                "\"operation\":\"Read\",\"resource\":\"Topic\",\"name\":\"t\"",
+                true,
+            ),
+            ("\"reason\":\"no rule allows it\"", true),
+            ("\"reason\":\"a super user\"", notes_allowed),
+            ("\"mechanism\":\"SSL\"", true),
+        ] {
+            assert_eq!(text.contains(part), is_there, "{part}: {text}");
+        }
+    }
+}
+
+/// Reports one decision for each of `count` topics, as one Metadata request does.
+fn decide(audit: &Audit, user: &str, count: u64, is_allowed: bool) {
+    let listener = Arc::new(Listener::of(&BrokerConfig::default(), "IN"));
+    let session = Session::new(Principal::named(user), ([127, 0, 0, 1], 5).into(), listener);
+    let right = Right {
+        operation: Operation::Describe,
+        resource: Resource::Topic,
+    };
+    let reason = Reason::NoRules;
+    let decision = Decision { is_allowed, reason };
+    for number in 0..count {
+        let topic = format!("topic-{number}");
+        audit.decided(&session, "Metadata", (right, &topic), &decision);
+        assert_eq!(audit.refusal(), None);
+    }
+}
+
+#[test]
+fn a_flood_of_denials_is_summarized_and_hides_no_other_client() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = folder.path().join("audit");
+    let audit = Audit::new(Some(path.clone()), true, (QUEUE_BYTES, PAUSE));
+    decide(&audit, "mallory", 200_000, false);
+    decide(&audit, "ann", 1, false);
+    audit.close(LIMIT);
+    assert_eq!(audit.counts().lost, 0);
+    let text = fs::read_to_string(&path).expect("there");
+    let parse = |line| serde_json::from_str(line).expect("JSON");
+    let lines: Vec<serde_json::Value> = text.lines().map(parse).collect();
+    assert!(lines.len() < 50_000, "{} lines", lines.len());
+    let events = lines.iter().map(|l| l["repeated"].as_u64().unwrap_or(1));
+    assert_eq!(events.sum::<u64>(), 200_001);
+    let is_anns = |l: &serde_json::Value| l["principal"] == "User:ann" && l["name"] == "topic-0";
+    assert!(lines.iter().any(is_anns));
+}
+
+#[test]
+fn a_required_log_slows_a_burst_down_and_loses_nothing() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let mut audit = audit(&folder.path().join("audit"), true);
+    audit.notes_allowed = true;
+    decide(&audit, "ann", 2_000, true);
+    audit.close(LIMIT);
+    let (written, lost) = (2_000, 0);
+    assert_eq!(audit.counts(), Counts { written, lost });
+}

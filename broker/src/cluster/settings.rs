@@ -1,0 +1,374 @@
+//! The settings in force on this broker: resolved once for each change of them, and shared.
+
+use crate::config::group::within_bounds;
+use crate::config::table::dynamic::DYNAMIC;
+use crate::config::table::{DynamicValues, GROUP, GroupValues, TOPIC, TopicValues};
+use crate::config::topic::{layers, of_broker};
+use crate::config::value::Values;
+use crate::config::{BrokerConfig, TopicConfig};
+use crate::metadata::{MetadataImage, Topic};
+use arc_swap::ArcSwap;
+use std::borrow::Borrow;
+use std::collections::{BTreeMap, HashMap};
+use std::hash::Hash;
+use std::sync::Arc;
+use tidelog_replication::BrokerId;
+use uuid::Uuid;
+
+/// Settings as people have set them, by name.
+type Texts = BTreeMap<String, String>;
+
+/// What holds by one version of the metadata.
+#[derive(Debug)]
+pub struct Settings {
+    /// Of this broker, where they can change while it runs.
+    pub broker: Arc<DynamicValues>,
+    defaults: Arc<Defaults>,
+    /// Of topics with settings of their own.
+    topics: Own<Uuid, TopicConfig>,
+    /// Of such groups, by name.
+    groups: Own<String, GroupValues>,
+}
+
+/// What this broker gives to topics and groups that have no settings of their own.
+#[derive(Debug)]
+struct Defaults {
+    /// What they come from.
+    set: SetForBroker,
+    topic_values: TopicValues,
+    topic: Arc<TopicConfig>,
+    group: Arc<GroupValues>,
+}
+
+/// Of a broker with all defaults that knows no metadata.
+impl Default for Settings {
+    fn default() -> Self {
+        Settings::of(&BrokerConfig::default(), &MetadataImage::default())
+    }
+}
+
+impl Settings {
+    /// Resolves all of them.
+    pub fn of(config: &BrokerConfig, image: &MetadataImage) -> Settings {
+        let topic_values: TopicValues = of_broker(TOPIC, config, &image.broker_configs);
+        let group: GroupValues = of_broker(GROUP, config, &image.broker_configs);
+        let defaults = Defaults {
+            set: SetForBroker::of(config, image),
+            topic: Arc::new(TopicConfig::from(&topic_values)),
+            topic_values,
+            group: Arc::new(within_bounds(group, &config.fixed)),
+        };
+        let broker = Settings {
+            broker: Arc::new(DynamicValues::of(config, image)),
+            defaults: Arc::new(defaults),
+            topics: Own::default(),
+            groups: Own::default(),
+        };
+        broker.with_own(config, image)
+    }
+
+    /// A topic's settings.
+    pub fn topic(&self, topic: &Topic) -> Arc<TopicConfig> {
+        let own = self.topics.get(&topic.id);
+        own.unwrap_or(&self.defaults.topic).clone()
+    }
+
+    /// The settings of a group of any kind, whether or not it exists.
+    pub fn group(&self, id: &str) -> Arc<GroupValues> {
+        let own = self.groups.get(id);
+        own.unwrap_or(&self.defaults.group).clone()
+    }
+
+    /// What holds by `image`; `None` where that is the same.
+    fn after(&self, config: &BrokerConfig, image: &MetadataImage) -> Option<Settings> {
+        if !self.defaults.set.is_in(config, image) {
+            return Some(Settings::of(config, image));
+        }
+        let is_same = self.topics.is(own_topics(image)) && self.groups.is(&image.group_configs);
+        (!is_same).then(|| self.with_own(config, image))
+    }
+
+    /// These, with what topics and groups have of their own by `image`.
+    fn with_own(&self, config: &BrokerConfig, image: &MetadataImage) -> Settings {
+        let defaults = &self.defaults;
+        let topic = |own: &Texts| TopicConfig::from(&defaults.topic_values.clone().with(own));
+        let group = |own: &Texts| {
+            let values = GroupValues::clone(&defaults.group).with(own);
+            within_bounds(values, &config.fixed)
+        };
+        Settings {
+            broker: self.broker.clone(),
+            defaults: defaults.clone(),
+            topics: self.topics.after(own_topics(image), topic),
+            groups: self.groups.after(&image.group_configs, group),
+        }
+    }
+}
+
+fn own_topics(image: &MetadataImage) -> impl Iterator<Item = (&Uuid, &Texts)> {
+    let topics = image.topics.values().filter(|t| !t.configs.is_empty());
+    topics.map(|topic| (&topic.id, &topic.configs))
+}
+
+/// Settings of those that have some of their own, with what was set.
+#[derive(Debug)]
+struct Own<K, T>(HashMap<K, Arc<(Texts, Arc<T>)>>);
+
+impl<K, T> Default for Own<K, T> {
+    fn default() -> Self {
+        Own(HashMap::new())
+    }
+}
+
+impl<K: Clone + Eq + Hash, T> Own<K, T> {
+    fn get<Q: Eq + Hash + ?Sized>(&self, key: &Q) -> Option<&Arc<T>>
+    where
+        K: Borrow<Q>,
+    {
+        self.0.get(key).map(|own| &own.1)
+    }
+
+    /// Whether they are of what is `set`.
+    fn is<'a>(&self, set: impl IntoIterator<Item = (&'a K, &'a Texts)>) -> bool
+    where
+        K: 'a,
+    {
+        let mut count = 0;
+        let all_known = set.into_iter().all(|(key, texts)| {
+            count += 1;
+            self.0.get(key).is_some_and(|own| own.0 == *texts)
+        });
+        all_known && count == self.0.len()
+    }
+
+    /// Those of what is `set`: resolved where it is not the same.
+    fn after<'a>(
+        &self,
+        set: impl IntoIterator<Item = (&'a K, &'a Texts)>,
+        resolve: impl Fn(&Texts) -> T,
+    ) -> Own<K, T>
+    where
+        K: 'a,
+    {
+        let all = set.into_iter().map(|(key, texts)| {
+            let known = self.0.get(key).filter(|own| own.0 == *texts).cloned();
+            let resolve = || Arc::new((texts.clone(), Arc::new(resolve(texts))));
+            (key.clone(), known.unwrap_or_else(resolve))
+        });
+        Own(all.collect())
+    }
+}
+
+impl DynamicValues {
+    /// What holds on this broker by `image`.
+    pub fn of(config: &BrokerConfig, image: &MetadataImage) -> DynamicValues {
+        let mut values = DynamicValues::default();
+        for setting in DYNAMIC {
+            for (text, _) in layers(setting.name, config, &image.broker_configs)
+                .into_iter()
+                .flatten()
+            {
+                values.layer(setting.name, &text);
+            }
+        }
+        values
+    }
+
+    /// Bytes a second that this broker may send, and copy, of partitions that move; `None`: as fast
+    /// as it goes.
+    pub fn move_rate(&self) -> Option<u64> {
+        let lowest = self
+            .replication_throttled_rate
+            .min(self.leader_replication_throttled_rate)
+            .min(self.follower_replication_throttled_rate);
+        // Kafka takes 0 for "hardly at all".
+        (lowest < i64::MAX as u64).then_some(lowest.max(1))
+    }
+}
+
+/// What is set for all brokers, and for this one.
+#[derive(Debug, Clone)]
+struct SetForBroker([Option<Texts>; 2]);
+
+impl SetForBroker {
+    fn find<'a>(config: &BrokerConfig, image: &'a MetadataImage) -> [Option<&'a Texts>; 2] {
+        let of = |broker: Option<BrokerId>| image.broker_configs.get(&broker);
+        [of(None), of(Some(config.broker_id()))]
+    }
+
+    fn of(config: &BrokerConfig, image: &MetadataImage) -> SetForBroker {
+        SetForBroker(SetForBroker::find(config, image).map(Option::<&Texts>::cloned))
+    }
+
+    fn is_in(&self, config: &BrokerConfig, image: &MetadataImage) -> bool {
+        SetForBroker::find(config, image) == self.0.each_ref().map(Option::as_ref)
+    }
+}
+
+/// Keeps the [`Settings`] as the metadata have them.
+#[derive(Debug)]
+pub struct LiveSettings {
+    config: Arc<BrokerConfig>,
+    present: ArcSwap<Settings>,
+}
+
+impl LiveSettings {
+    /// Of a broker that knows no metadata yet.
+    pub fn new(config: Arc<BrokerConfig>) -> LiveSettings {
+        let settings = Settings::of(&config, &MetadataImage::default());
+        LiveSettings {
+            config,
+            present: ArcSwap::from_pointee(settings),
+        }
+    }
+
+    /// What holds now.
+    pub fn load(&self) -> Arc<Settings> {
+        self.present.load_full()
+    }
+
+    /// Follows the metadata. Before anyone else sees them: who finds a topic finds its settings.
+    pub fn follow(&self, image: &MetadataImage) {
+        if let Some(changed) = self.present.load().after(&self.config, image) {
+            self.present.store(Arc::new(changed));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Source;
+
+    fn texts(settings: &[(&str, &str)]) -> Texts {
+        let owned = settings.iter();
+        let owned = owned.map(|(n, v)| ((*n).to_owned(), (*v).to_owned()));
+        owned.collect()
+    }
+
+    fn add_topic(image: &mut MetadataImage, name: &str, set: &[(&str, &str)]) -> Arc<Topic> {
+        let topic = Arc::new(Topic {
+            name: name.to_owned(),
+            id: Uuid::new_v4(),
+            partitions: Vec::new(),
+            configs: texts(set),
+            first_sequences: true,
+        });
+        image.topics.insert(name.to_owned(), topic.clone());
+        topic
+    }
+
+    fn live(set: &[(&str, &str)]) -> LiveSettings {
+        let mut config = BrokerConfig::default();
+        for (name, value) in set {
+            config.put(name, value, Source::Set).expect("a setting");
+        }
+        LiveSettings::new(Arc::new(config))
+    }
+
+    #[test]
+    fn nothing_is_resolved_again_without_a_change() {
+        let live = live(&[]);
+        let mut image = MetadataImage::default();
+        let plain = add_topic(&mut image, "plain", &[]);
+        let other = add_topic(&mut image, "other", &[]);
+        let own = add_topic(&mut image, "own", &[("retention.ms", "5")]);
+        live.follow(&image);
+        let before = live.load();
+        assert!(Arc::ptr_eq(&before.topic(&plain), &before.topic(&other)));
+        assert_eq!(before.topic(&own).retention_ms, 5);
+
+        image.applied_index += 1;
+        add_topic(&mut image, "one more", &[]);
+        live.follow(&image);
+        assert!(Arc::ptr_eq(&before, &live.load()));
+
+        // Only the topic that is new is resolved.
+        let new = add_topic(&mut image, "new", &[("retention.ms", "6")]);
+        live.follow(&image);
+        let after = live.load();
+        assert_eq!(after.topic(&new).retention_ms, 6);
+        assert!(Arc::ptr_eq(&before.topic(&own), &after.topic(&own)));
+        assert!(Arc::ptr_eq(&before.topic(&plain), &after.topic(&plain)));
+        assert!(Arc::ptr_eq(&before.broker, &after.broker));
+
+        image.topics.remove("own");
+        live.follow(&image);
+        assert_eq!(live.load().topics.0.len(), 1);
+    }
+
+    #[test]
+    fn a_change_for_all_for_this_broker_and_for_a_topic_counts() {
+        let live = live(&[("log.retention.hours", "1"), ("num.partitions", "2")]);
+        let mut image = MetadataImage::default();
+        let plain = add_topic(&mut image, "plain", &[]);
+        let own = add_topic(&mut image, "own", &[("max.message.bytes", "7")]);
+        let now = |image: &MetadataImage| {
+            live.follow(image);
+            let settings = live.load();
+            let of = |topic| settings.topic(topic).retention_ms;
+            (of(&plain), of(&own), settings.broker.num_partitions)
+        };
+        assert_eq!(now(&image), (3_600_000, 3_600_000, 2));
+        let all = texts(&[("log.retention.ms", "8"), ("num.partitions", "3")]);
+        image.broker_configs.insert(None, all);
+        assert_eq!(now(&image), (8, 8, 3));
+        let this = texts(&[("num.partitions", "4")]);
+        image.broker_configs.insert(Some(BrokerId(1)), this);
+        assert_eq!(now(&image), (8, 8, 4));
+        let another = texts(&[("num.partitions", "5")]);
+        image.broker_configs.insert(Some(BrokerId(2)), another);
+        assert_eq!(now(&image), (8, 8, 4));
+        let mut changed = (*own).clone();
+        changed.configs = texts(&[("retention.ms", "9")]);
+        image.topics.insert("own".to_owned(), Arc::new(changed));
+        assert_eq!(now(&image), (8, 9, 4));
+        image.broker_configs.clear();
+        assert_eq!(now(&image), (3_600_000, 9, 2));
+    }
+
+    #[test]
+    fn the_lowest_throttle_counts() {
+        let rate = |set: &[(&str, &str)]| live(set).load().broker.move_rate();
+        let (ours, leader, follower) = (
+            "replication.throttled.rate",
+            "leader.replication.throttled.rate",
+            "follower.replication.throttled.rate",
+        );
+        assert_eq!(rate(&[]), None);
+        assert_eq!(rate(&[(ours, "5000")]), Some(5000));
+        assert_eq!(rate(&[(leader, "7000"), (follower, "6000")]), Some(6000));
+        assert_eq!(rate(&[(ours, "5000"), (leader, "7000")]), Some(5000));
+        assert_eq!(rate(&[(follower, "0")]), Some(1));
+    }
+
+    #[test]
+    fn groups_have_their_own_within_the_brokers_bounds() {
+        let live = live(&[("group.consumer.session.timeout.ms", "50000")]);
+        let mut image = MetadataImage::default();
+        let own = texts(&[("consumer.session.timeout.ms", "90000")]);
+        image.group_configs.insert("own".to_owned(), own);
+        live.follow(&image);
+        let settings = live.load();
+        let session_ms = |group| settings.group(group).consumer_session_timeout_ms;
+        assert_eq!((session_ms("own"), session_ms("other")), (60_000, 50_000));
+        image.group_configs.clear();
+        live.follow(&image);
+        assert_eq!(live.load().group("own"), settings.group("other"));
+    }
+
+    /// Another build may have let in what this one does not know.
+    #[test]
+    fn what_is_no_value_leaves_the_one_below() {
+        let live = live(&[("num.partitions", "2")]);
+        let mut image = MetadataImage::default();
+        let set = [("retention.ms", "soon"), ("unheard.of", "1")];
+        let own = add_topic(&mut image, "own", &set);
+        let all = texts(&[("num.partitions", "many"), ("log.retention.ms", "8")]);
+        image.broker_configs.insert(None, all);
+        live.follow(&image);
+        let settings = live.load();
+        assert_eq!(settings.topic(&own).retention_ms, 8);
+        assert_eq!(settings.broker.num_partitions, 2);
+    }
+}

@@ -1,0 +1,105 @@
+//! The open Kafka connections of a broker. It closes those whose credentials are no longer valid,
+//! and those that hold on to memory that other clients need.
+
+mod connection;
+pub mod limits;
+pub mod memory;
+
+pub use connection::{Connection, Credential, Held};
+
+use crate::clock::now_ms;
+use crate::metadata::MetadataImage;
+use crate::metadata::access::Access;
+use memory::RequestMemory;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+/// How often expiry times and held memory are checked.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// All connections that are past authentication.
+#[derive(Default)]
+pub struct OpenConnections(Mutex<Registry>);
+
+#[derive(Default)]
+struct Registry {
+    by_number: BTreeMap<u64, Arc<Connection>>,
+    next_number: u64,
+    /// At least as new as any metadata that a client was authenticated with.
+    access: Access,
+}
+
+/// Keeps a connection in [`OpenConnections`] until it is dropped.
+pub struct Registration<'a> {
+    connections: &'a OpenConnections,
+    number: u64,
+}
+
+impl Drop for Registration<'_> {
+    fn drop(&mut self) {
+        self.connections.0.lock().by_number.remove(&self.number);
+    }
+}
+
+impl OpenConnections {
+    pub fn register(&self, connection: &Arc<Connection>) -> Registration<'_> {
+        let mut registry = self.0.lock();
+        // The user may have been removed while the client was authenticating.
+        connection.check_credentials(&registry.access, now_ms());
+        let number = registry.next_number;
+        registry.next_number += 1;
+        registry.by_number.insert(number, connection.clone());
+        Registration {
+            connections: self,
+            number,
+        }
+    }
+
+    /// Takes each new metadata image before it is published. Checking here, and not only
+    /// periodically, also catches a user that is removed and created again a moment later.
+    pub fn follow(&self, image: &MetadataImage) {
+        let mut registry = self.0.lock();
+        let (old, new) = (&registry.access, &image.access);
+        let is_same = Arc::ptr_eq(&old.users, &new.users) && Arc::ptr_eq(&old.tokens, &new.tokens);
+        registry.access = new.clone();
+        if !is_same {
+            registry.check_credentials();
+        }
+    }
+
+    /// Checks all connections periodically, until `stop`.
+    pub async fn run(self: Arc<Self>, memory: Arc<RequestMemory>, mut stop: watch::Receiver<bool>) {
+        loop {
+            tokio::select! {
+                () = tokio::time::sleep(CHECK_INTERVAL) => {}
+                _ = stop.wait_for(|s| *s) => return,
+            }
+            self.check(&memory, Instant::now());
+        }
+    }
+
+    fn check(&self, memory: &RequestMemory, now: Instant) {
+        let registry = self.0.lock();
+        registry.check_credentials();
+        if memory.take_pressure() {
+            let connections = registry.by_number.values();
+            connections.for_each(|connection| connection.check_held_memory(now));
+        }
+    }
+}
+
+impl Registry {
+    fn check_credentials(&self) {
+        let now_ms = now_ms();
+        for connection in self.by_number.values() {
+            connection.check_credentials(&self.access, now_ms);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,191 @@
+//! The credentials that one connection depends on, and the memory that it holds.
+
+use super::limits::Exceeded;
+use super::memory::{Lease, RequestMemory, Reserve};
+use super::memory::{SMALL_BYTES_MAX, UNCHARGED_BYTES};
+use crate::metadata::access::Access;
+use parking_lot::Mutex;
+use std::collections::VecDeque;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use tokio::sync::{Notify, OwnedSemaphorePermit};
+use tokio::time::Instant;
+
+/// How long a connection may hold memory that other clients are waiting for. A fetch waits no
+/// longer than this.
+pub(super) const HOLD_MAX: Duration = Duration::from_secs(60);
+/// A connection whose response is stalled may hold this much while other clients wait for memory.
+const STALLED_BYTES_MAX: usize = 2 << 20;
+/// Responses that take less memory are not charged. A connection has one response at a time.
+const UNCHARGED_RESPONSE_BYTES: usize = 256 << 10;
+
+/// The entry of the metadata that a client has authenticated with.
+#[derive(Debug, Clone)]
+pub enum Credential {
+    /// A password of this user. Changing the password does not end the connection.
+    User(String),
+    /// The delegation token with this id.
+    Token(String),
+}
+
+/// Why the broker closes a connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum CloseReason {
+    #[error("its user was removed")]
+    UserRemoved,
+    #[error("its delegation token has expired or was removed")]
+    TokenEnded,
+    #[error("its client certificate has expired")]
+    CertificateExpired,
+    #[error("it has held memory for more than {HOLD_MAX:?}, and other clients need it")]
+    HoldsMemory,
+    #[error("it sends requests without reading the responses, and other clients need the memory")]
+    NotReading,
+}
+
+/// The state of one connection that its requests and the broker share.
+#[derive(Default)]
+pub struct Connection {
+    pub frame_reserve: Reserve,
+    pub processing_reserve: Reserve,
+    certificate_expires_at_ms: Option<i64>,
+    state: Mutex<State>,
+    close_reason: OnceLock<CloseReason>,
+    closing: Notify,
+}
+
+#[derive(Default)]
+struct State {
+    credential: Option<Credential>,
+    /// The name in the first message of the latest SCRAM exchange.
+    scram_name: String,
+    /// Since when charged requests are in flight, with their bytes, oldest first.
+    requests: VecDeque<(Instant, usize)>,
+    /// The response that is being built or written.
+    response: Option<(Instant, OwnedSemaphorePermit)>,
+    /// Whether writing the current response has taken several seconds.
+    is_stalled: bool,
+}
+
+/// The memory of a request in flight. Requests release it in the order in which they came.
+pub struct Held {
+    _leases: [Lease; 2],
+    /// `None` for an uncharged request.
+    connection: Option<Arc<Connection>>,
+}
+
+impl Drop for Held {
+    fn drop(&mut self) {
+        if let Some(connection) = &self.connection {
+            connection.state.lock().requests.pop_front();
+        }
+    }
+}
+
+impl Connection {
+    pub fn new(certificate_expires_at_ms: Option<i64>) -> Connection {
+        Connection {
+            certificate_expires_at_ms,
+            ..Connection::default()
+        }
+    }
+
+    /// Records what the client has authenticated with; `None` for a bearer token.
+    pub fn set_credential(&self, credential: Option<Credential>) {
+        self.state.lock().credential = credential;
+    }
+
+    pub fn set_scram_name(&self, name: String) {
+        self.state.lock().scram_name = name;
+    }
+
+    pub fn take_scram_name(&self) -> String {
+        std::mem::take(&mut self.state.lock().scram_name)
+    }
+
+    /// Keeps the leases of a request, which cover `bytes`, until the result is dropped.
+    pub fn hold(self: &Arc<Self>, leases: [Lease; 2], bytes: usize) -> Held {
+        let is_charged = bytes > UNCHARGED_BYTES;
+        if is_charged {
+            let mut state = self.state.lock();
+            state.requests.push_back((Instant::now(), bytes));
+        }
+        Held {
+            _leases: leases,
+            connection: is_charged.then(|| self.clone()),
+        }
+    }
+
+    /// Sets the memory that the current response takes; 0 once it is written.
+    ///
+    /// # Errors
+    /// When that much is not free.
+    pub fn charge_response(&self, memory: &RequestMemory, bytes: usize) -> Result<(), Exceeded> {
+        match &mut self.state.lock().response {
+            response if bytes <= UNCHARGED_RESPONSE_BYTES => *response = None,
+            response @ None => *response = Some((Instant::now(), memory.for_response(bytes)?)),
+            Some((_, held)) => match held.num_permits() {
+                charged if charged < bytes => held.merge(memory.for_response(bytes - charged)?),
+                charged => drop(held.split(charged - bytes)),
+            },
+        }
+        Ok(())
+    }
+
+    pub fn set_stalled(&self, is_stalled: bool) {
+        self.state.lock().is_stalled = is_stalled;
+    }
+
+    /// Waits until the broker wants the connection closed.
+    pub async fn closed(&self) {
+        let closing = self.closing.notified();
+        if self.close_reason().is_none() {
+            closing.await;
+        }
+    }
+
+    pub fn close_reason(&self) -> Option<CloseReason> {
+        self.close_reason.get().copied()
+    }
+
+    fn close(&self, reason: CloseReason) {
+        if self.close_reason.set(reason).is_ok() {
+            self.closing.notify_waiters();
+        }
+    }
+
+    pub(super) fn check_credentials(&self, access: &Access, now_ms: i64) {
+        if self.certificate_expires_at_ms.is_some_and(|at| at < now_ms) {
+            self.close(CloseReason::CertificateExpired);
+        }
+        match &self.state.lock().credential {
+            Some(Credential::User(name)) if !access.users.contains_key(name) => {
+                self.close(CloseReason::UserRemoved);
+            }
+            Some(Credential::Token(id))
+                if access.tokens.get(id).is_none_or(|t| t.expires_at <= now_ms) =>
+            {
+                self.close(CloseReason::TokenEnded);
+            }
+            _ => {}
+        }
+    }
+
+    /// Closes a connection that does not read its responses, or that has queued large requests
+    /// behind one that waits, such as a JoinGroup.
+    pub(super) fn check_held_memory(&self, now: Instant) {
+        let state = self.state.lock();
+        // The first request is the one being answered; a slow consumer has only that one.
+        let queued = state.requests.iter().skip(1).map(|(_, bytes)| bytes);
+        if state.is_stalled && queued.sum::<usize>() > STALLED_BYTES_MAX {
+            self.close(CloseReason::NotReading);
+        }
+        let response = state.response.iter();
+        let response = response.map(|(since, held)| (*since, held.num_permits()));
+        let held = state.requests.iter().copied().chain(response);
+        let overdue = held.filter(|(since, _)| now.duration_since(*since) > HOLD_MAX);
+        if overdue.map(|(_, bytes)| bytes).sum::<usize>() > SMALL_BYTES_MAX {
+            self.close(CloseReason::HoldsMemory);
+        }
+    }
+}

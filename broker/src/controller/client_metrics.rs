@@ -1,0 +1,18 @@
+//! Proposes changes to the subscriptions to client metrics.
+
+use super::changes::alter_configs;
+use crate::api_error::Refused;
+use crate::cluster::Cluster;
+use crate::metadata::client_metrics::KEEPER;
+use std::collections::BTreeMap;
+
+/// Sets or, with `None`, takes back settings of a subscription.
+pub async fn alter(
+    cluster: &Cluster,
+    name: &str,
+    changes: BTreeMap<String, Option<String>>,
+) -> Result<(), Refused> {
+    let changes = changes.into_iter();
+    let changes = changes.map(|(setting, value)| (format!("{setting}/{name}"), value));
+    alter_configs(cluster, None, Some(KEEPER), changes.collect()).await
+}

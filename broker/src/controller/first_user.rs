@@ -1,0 +1,190 @@
+//! The first user of a cluster with a login: nobody could get in to make others without one.
+
+use super::changes::propose;
+use crate::cluster::Cluster;
+use crate::config::BrokerConfig;
+use crate::metadata::access::users::{AlterUsers, CredentialRecord, ScramHash};
+use crate::metadata::command::Command;
+use crate::metadata::version;
+use crate::metadata::version::FIRST_WITH_ACCESS;
+use crate::security::sasl::credential;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::task::spawn_blocking;
+
+const RETRY: Duration = Duration::from_secs(5);
+
+/// Checks that there is somebody who gets in to a cluster that begins with these settings, and may
+/// let others in.
+///
+/// # Errors
+/// What to set.
+pub fn check(config: &BrokerConfig) -> Result<(), String> {
+    let fixed = &config.fixed;
+    let decides_by_rules =
+        !fixed.authorizer_class_name.is_empty() && !fixed.allow_everyone_if_no_acl_found;
+    let super_users = || fixed.super_users.split(';').map(str::trim);
+    let may = |user: &str| !decides_by_rules || super_users().any(|name| name == user);
+    let may_somebody = !decides_by_rules || super_users().any(|name| !name.is_empty());
+
+    let listeners = config.client_listeners().unwrap_or_default();
+    let (with_login, open): (Vec<_>, Vec<_>) = listeners
+        .iter()
+        .partition(|listener| listener.protocol.has_login);
+    let logins = with_login
+        .iter()
+        .filter_map(|l| config.login_of(&l.name).ok());
+    let mechanisms: Vec<_> = logins.flat_map(|login| login.mechanisms).collect();
+    if !mechanisms
+        .iter()
+        .any(|mechanism| mechanism.is_by_password())
+    {
+        return Ok(());
+    }
+    if let Some((name, _)) = config.first_user() {
+        return match may(&format!("User:{name}")) {
+            true => Ok(()),
+            false => Err(format!(
+                "first.user = {name}:… could log in to the new cluster and do nothing, as \
+                 authorizer.class.name is set: add User:{name} to super.users"
+            )),
+        };
+    }
+    let is_way_in = |encrypted| match encrypted {
+        true => may_somebody,
+        false => may("User:ANONYMOUS"),
+    };
+    let has_tokens = mechanisms
+        .iter()
+        .any(|mechanism| !mechanism.is_by_password());
+    if (has_tokens && may_somebody) || open.iter().any(|l| is_way_in(l.protocol.has_tls)) {
+        return Ok(());
+    }
+    Err(
+        "this broker would form a new cluster, which has no users, and nobody could log in to make \
+         any: set first.user to NAME:PASSWORD, or TIDELOG_FIRST_USER in the environment"
+            .to_owned(),
+    )
+}
+
+/// Makes the user of `first.user`, unless the cluster has users. False where that has to be tried
+/// again.
+pub async fn make(cluster: &Cluster) -> bool {
+    let image = cluster.metadata.load_full();
+    match cluster.config.first_user() {
+        Some((name, password)) if image.access.users.is_empty() => {
+            image.metadata_version() >= FIRST_WITH_ACCESS && add(cluster, name, password).await
+        }
+        _ => true,
+    }
+}
+
+/// Tries that for as long as it takes: until an older cluster, say, is at the version that has
+/// users.
+pub async fn keep_trying(
+    cluster: Arc<Cluster>,
+    mut changed: watch::Receiver<u64>,
+    mut stop: watch::Receiver<bool>,
+) {
+    let mut registered = cluster.registered.subscribe();
+    tokio::select! {
+        known = registered.wait_for(|registered| *registered) => if known.is_err() { return },
+        _ = stop.wait_for(|s| *s) => return,
+    }
+    let mut is_told = false;
+    loop {
+        changed.borrow_and_update();
+        if make(&cluster).await {
+            return;
+        }
+        let image = cluster.metadata.load();
+        let command = Command::AlterUsers(AlterUsers::default());
+        if !is_told
+            && !image.cluster_id.is_empty()
+            && let Err(missing) = version::check(&image, &command)
+        {
+            tracing::warn!("nobody can log in as first.user yet: {missing}");
+            is_told = true;
+        }
+        tokio::select! {
+            () = tokio::time::sleep(RETRY) => {}
+            result = changed.changed() => if result.is_err() { return },
+            _ = stop.wait_for(|s| *s) => return,
+        }
+    }
+}
+
+async fn add(cluster: &Cluster, name: &str, password: &str) -> bool {
+    let password = password.to_owned();
+    let hashes = [ScramHash::Sha256, ScramHash::Sha512];
+    let deriving =
+        spawn_blocking(move || hashes.map(|hash| (hash, credential::of_password(&password, hash))));
+    let Ok(credentials) = deriving.await else {
+        return false;
+    };
+    let change = |(hash, credential)| CredentialRecord {
+        user: name.to_owned(),
+        hash: hash as i32,
+        credential: Some(credential),
+    };
+    let command = AlterUsers {
+        changes: credentials.map(change).into(),
+        first: true,
+    };
+    match propose(cluster, Command::AlterUsers(command)).await {
+        Ok(reply) => {
+            // Another broker with the setting may have been quicker.
+            if !reply.outcomes.is_empty() {
+                tracing::info!("the cluster had no users, and has {name:?} of first.user");
+            }
+            true
+        }
+        Err(refused) => {
+            tracing::debug!("no first user yet: {}", refused.message);
+            false
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn checked(listener: &str, set: &[&str]) -> Result<(), String> {
+        let listener = format!("listeners={listener}");
+        let set = [&*listener].into_iter().chain(set.iter().copied());
+        let set: Vec<String> = set.map(str::to_owned).collect();
+        check(&BrokerConfig::load(None, std::iter::empty(), &set).expect("valid"))
+    }
+
+    #[test]
+    fn somebody_has_to_get_in_who_may_make_users() {
+        const LOGIN: &str = "SASL_PLAINTEXT://:1";
+        const BOTH: &str = "SASL_PLAINTEXT://:1,PLAINTEXT://:2";
+        const RULES: &str = "authorizer.class.name=kafka.security.authorizer.AclAuthorizer";
+        const ANN: &str = "first.user=ann:se:cret";
+        let cases: [(&str, &[&str], Option<&str>); 9] = [
+            ("PLAINTEXT://:1", &[], None),
+            (LOGIN, &[], Some("set first.user to NAME:PASSWORD")),
+            (LOGIN, &[ANN], None),
+            (LOGIN, &[ANN, RULES], Some("add User:ann to super.users")),
+            (LOGIN, &[ANN, RULES, "super.users=User:bob; User:ann"], None),
+            (
+                LOGIN,
+                &[ANN, RULES, "allow.everyone.if.no.acl.found=true"],
+                None,
+            ),
+            (BOTH, &[], None),
+            (BOTH, &[RULES, "super.users=User:bob"], Some("first.user")),
+            (BOTH, &[RULES, "super.users=User:ANONYMOUS"], None),
+        ];
+        for (listener, set, expected) in cases {
+            let told = checked(listener, set).err();
+            match expected {
+                None => assert_eq!(told, None, "{listener} {set:?}"),
+                Some(part) => assert!(told.is_some_and(|t| t.contains(part)), "{set:?}"),
+            }
+        }
+    }
+}

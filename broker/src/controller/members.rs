@@ -1,0 +1,293 @@
+//! Moves the replicas of partitions that this broker leads to where the metadata want them, and
+//! keeps the metadata group's voters on brokers that are there.
+
+use super::changes::propose;
+use crate::cluster::Cluster;
+use crate::metadata::command::{Command, FinishReassignment};
+use crate::metadata::image::MetadataImage;
+use std::collections::{BTreeSet, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+use tidelog_replication::{BrokerId, GroupId, METADATA_GROUP, Members, Node, Wanted};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+/// Pause between two looks at partitions under way.
+const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+/// Groups that take a step at the same time.
+const STEPS_MAX: usize = 50;
+/// Most voters of the metadata group; the other brokers learn.
+const METADATA_VOTERS_MAX: usize = 5;
+
+/// A partition that this broker leads, and whose voters are not yet those it is to have.
+struct Moving {
+    group: GroupId,
+    wanted: Wanted,
+    /// What tells that it is there; none when the metadata do not know that it moves: a leader that
+    /// had old metadata may have taken steps of a move that was cancelled.
+    finish: Option<FinishReassignment>,
+}
+
+/// Drives moves until `stop`.
+pub async fn run(
+    cluster: Arc<Cluster>,
+    mut changed: watch::Receiver<u64>,
+    mut stop: watch::Receiver<bool>,
+) {
+    let mut leaders = cluster.node.watch_leaders();
+    // A step without a majority takes seconds: other groups go on meanwhile.
+    let mut steps: JoinSet<GroupId> = JoinSet::new();
+    let mut busy: HashSet<GroupId> = HashSet::new();
+    loop {
+        changed.borrow_and_update();
+        leaders.borrow_and_update();
+        while let Some(ended) = steps.try_join_next() {
+            match ended {
+                Ok(group) => drop(busy.remove(&group)),
+                Err(error) => tracing::error!("a step of a move failed: {error}"),
+            }
+        }
+        let began = Instant::now();
+        let image = cluster.metadata.load_full();
+        for one in led_here(&cluster, &image) {
+            if busy.len() < STEPS_MAX && busy.insert(one.group) {
+                let cluster = cluster.clone();
+                steps.spawn(async move {
+                    step(&cluster, &one).await;
+                    one.group
+                });
+            }
+        }
+        // Among thousands of partitions a look takes a tenth of the time at most.
+        let looked = began.elapsed();
+        let next_look = began + LOOK_INTERVAL.max(looked * 10);
+        let settled = metadata_voters(&cluster, &image).await;
+        let again = async {
+            if steps.is_empty() && settled {
+                std::future::pending::<()>().await;
+            }
+            tokio::time::sleep_until(next_look).await;
+        };
+        tokio::select! {
+            () = again => {}
+            result = next_change(&mut changed, began + looked * 10) => if result.is_err() { return },
+            result = next_change(&mut leaders, next_look) => if result.is_err() { return },
+            _ = stop.wait_for(|s| *s) => return,
+        }
+    }
+}
+
+/// Waits for a change, and for others that come with it: when thousands of topics are created, or a
+/// broker dies, they come one by one, and each look is at all partitions.
+pub async fn next_change(
+    changed: &mut watch::Receiver<u64>,
+    next_look: Instant,
+) -> Result<(), watch::error::RecvError> {
+    changed.changed().await?;
+    tokio::time::sleep_until(next_look).await;
+    Ok(())
+}
+
+fn led_here(cluster: &Cluster, image: &MetadataImage) -> Vec<Moving> {
+    let mut moving = Vec::new();
+    for topic in image.topics.values() {
+        for (index, partition) in topic.partitions.iter().enumerate() {
+            let leader = cluster.node.leader_of(partition.group);
+            if leader.is_none_or(|info| info.leader != cluster.id) {
+                continue;
+            }
+            if partition.reassignment.is_none()
+                && cluster
+                    .node
+                    .consists_of(partition.group, &partition.replicas)
+            {
+                continue;
+            }
+            moving.push(Moving {
+                group: partition.group,
+                wanted: Wanted {
+                    voters: partition.target().to_vec(),
+                    learners: BTreeSet::new(),
+                },
+                finish: partition.reassignment.as_ref().map(|r| FinishReassignment {
+                    topic_id: topic.id.as_bytes().to_vec(),
+                    partition: index as i32,
+                    id: r.id,
+                }),
+            });
+        }
+    }
+    moving
+}
+
+async fn step(cluster: &Cluster, moving: &Moving) {
+    if !cluster
+        .node
+        .move_replicas(moving.group, &moving.wanted)
+        .await
+    {
+        return;
+    }
+    // A majority of the new voters has it: those that go are needed no more.
+    let Some(finish) = moving.finish.clone() else {
+        return;
+    };
+    let finish = Command::FinishReassignment(finish);
+    if let Err(refused) = propose(cluster, finish).await {
+        tracing::debug!(
+            group = moving.group.0,
+            "move not finished: {}",
+            refused.message
+        );
+    }
+}
+
+/// Takes a step towards the voters the metadata group should have; true when there is nothing to do
+/// here.
+async fn metadata_voters(cluster: &Cluster, image: &MetadataImage) -> bool {
+    if cluster.node.metadata_leader() != Some(cluster.id) {
+        return true;
+    }
+    let Some(members) = cluster.node.members(METADATA_GROUP) else {
+        return true;
+    };
+    let alive = cluster.node.alive_brokers();
+    let wanted = wanted_members(image, &members, &alive);
+    cluster.node.move_replicas(METADATA_GROUP, &wanted).await
+}
+
+/// Voters stay as long as their brokers are not retired or to leave; others take free places,
+/// living ones first come. All other registered brokers learn. Those that are to leave stay where
+/// nobody else is.
+fn wanted_members(image: &MetadataImage, members: &Members, alive: &[BrokerId]) -> Wanted {
+    let present: BTreeSet<BrokerId> = members.configs.iter().flatten().copied().collect();
+    // A voter that has not registered yet is a first broker of a cluster that is just being formed.
+    let leaving = image.leaving();
+    let goes = |b: &BrokerId| image.retired.contains(b) || leaving.contains(b);
+    let stay = present.iter().copied().filter(|b| !goes(b));
+    let mut voters: Vec<BrokerId> = stay.take(METADATA_VOTERS_MAX).collect();
+    for broker in image.brokers.keys().copied() {
+        if voters.len() < METADATA_VOTERS_MAX
+            && !voters.contains(&broker)
+            && alive.contains(&broker)
+            && !leaving.contains(&broker)
+        {
+            voters.push(broker);
+        }
+    }
+    if voters.is_empty() {
+        let last = present.iter().copied();
+        voters.extend(last.filter(|b| !image.retired.contains(b)));
+    }
+    let learners = image.brokers.keys().copied();
+    Wanted {
+        learners: learners.filter(|b| !voters.contains(b)).collect(),
+        voters,
+    }
+}
+
+/// Tells the metadata group which replicas it has, in the order in which they stand for election.
+pub fn name_replicas(node: &Node, image: &MetadataImage) {
+    let present = node.replicas(METADATA_GROUP);
+    let members = node.members(METADATA_GROUP);
+    let voters = members.into_iter().flat_map(|m| m.configs);
+    let named = replicas_of(image, &present, voters.flatten());
+    node.set_replicas(METADATA_GROUP, &named);
+}
+
+/// Nobody goes who was not unregistered: a broker whose metadata are not there yet, or are lost,
+/// knows from its `seed.brokers` whom to ask for them. Brokers that are being decommissioned come
+/// last, or leadership would return to a voter that has just transferred it in order to leave.
+fn replicas_of(
+    image: &MetadataImage,
+    present: &[BrokerId],
+    voters: impl Iterator<Item = BrokerId>,
+) -> Vec<BrokerId> {
+    let mut all: BTreeSet<BrokerId> = voters.chain(present.iter().copied()).collect();
+    all.extend(image.brokers.keys());
+    all.retain(|b| !image.retired.contains(b));
+    let leaving = image.leaving();
+    let mut replicas: Vec<BrokerId> = all.into_iter().collect();
+    replicas.sort_by_key(|b| leaving.contains(b));
+    replicas
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::DECOMMISSION;
+    use crate::metadata::command::RegisterBroker;
+
+    fn ids(ids: &[i32]) -> Vec<BrokerId> {
+        ids.iter().copied().map(BrokerId).collect()
+    }
+
+    fn image(registered: &[i32], retired: &[i32]) -> MetadataImage {
+        let mut image = MetadataImage::default();
+        for id in registered {
+            let broker = RegisterBroker {
+                id: *id,
+                ..RegisterBroker::default()
+            };
+            image.brokers.insert(BrokerId(*id), broker.meta());
+        }
+        image.retired = ids(retired).into_iter().collect();
+        image
+    }
+
+    fn members(voters: &[i32]) -> Members {
+        Members {
+            configs: vec![ids(voters).into_iter().collect()],
+            learners: BTreeSet::new(),
+            committed: true,
+        }
+    }
+
+    #[test]
+    fn a_broker_without_metadata_still_knows_whom_to_ask() {
+        let seeds = ids(&[1, 2, 3]);
+        let none = std::iter::empty;
+        assert_eq!(replicas_of(&image(&[], &[]), &seeds, none()), seeds);
+        let joined = image(&[1, 3, 4], &[2]);
+        assert_eq!(replicas_of(&joined, &seeds, none()), ids(&[1, 3, 4]));
+        let voter = std::iter::once(BrokerId(5));
+        assert_eq!(replicas_of(&joined, &seeds, voter), ids(&[1, 3, 4, 5]));
+    }
+
+    #[test]
+    fn a_broker_that_is_decommissioned_is_not_the_preferred_metadata_leader() {
+        let mut image = image(&[1, 2, 3], &[]);
+        let switch = [(DECOMMISSION.to_owned(), "true".to_owned())];
+        image
+            .broker_configs
+            .insert(Some(BrokerId(1)), switch.into());
+        let replicas = replicas_of(&image, &[], std::iter::empty());
+        assert_eq!(replicas, ids(&[2, 3, 1]));
+    }
+
+    #[test]
+    fn metadata_voters_follow_the_brokers() {
+        let alive = ids(&[1, 2, 3, 4, 5, 6]);
+        let wanted = |image: &MetadataImage, voters: &[i32]| {
+            let wanted = wanted_members(image, &members(voters), &alive);
+            (
+                wanted.voters,
+                wanted.learners.into_iter().collect::<Vec<_>>(),
+            )
+        };
+        // Being formed: only the first has registered.
+        let forming = image(&[1], &[]);
+        assert_eq!(wanted(&forming, &[1, 2, 3]), (ids(&[1, 2, 3]), vec![]));
+        let joined = image(&[1, 2, 3, 4, 5, 6, 7], &[]);
+        assert_eq!(
+            wanted(&joined, &[1, 2, 3]),
+            (ids(&[1, 2, 3, 4, 5]), ids(&[6, 7]))
+        );
+        // A dead one does not get a place.
+        let two = image(&[1, 2, 7], &[]);
+        assert_eq!(wanted(&two, &[1, 2]), (ids(&[1, 2]), ids(&[7])));
+        let gone = image(&[2, 3, 4, 5, 6], &[1]);
+        assert_eq!(wanted(&gone, &[1, 2, 3]), (ids(&[2, 3, 4, 5, 6]), vec![]));
+    }
+}

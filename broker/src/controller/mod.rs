@@ -1,0 +1,11 @@
+//! What Kafka's controller does, spread over all brokers: proposes changes to the metadata, keeps
+//! this broker registered, opens and removes its replicas, and carries out reassignments.
+
+pub mod acls;
+pub mod changes;
+pub mod client_metrics;
+pub mod first_user;
+pub mod members;
+pub mod quorum;
+pub mod reconcile;
+pub mod registration;

@@ -1,0 +1,175 @@
+//! This broker's registration in the metadata: who it is, where clients and other brokers reach it,
+//! and which features its build knows.
+
+use super::changes::propose_as;
+use super::first_user;
+use crate::api_error::Refused;
+use crate::cluster::Cluster;
+use crate::config::Endpoint;
+use crate::metadata::command::{Command, EndpointRecord, Envelope, RegisterBroker, Reply};
+use crate::metadata::version::{FIRST, FIRST_WITH_ENDPOINTS, FIRST_WITH_FEATURES, NEWEST};
+use crate::metadata::{MetadataImage, features};
+use kafka_protocol::error::ResponseError;
+use std::sync::Arc;
+use std::time::Duration;
+use tidelog_replication::BrokerId;
+use tokio::sync::watch;
+use uuid::Uuid;
+
+const RETRY: Duration = Duration::from_millis(50);
+
+/// What the broker registers with. `endpoints` are for clients, one for each listener.
+pub fn of(cluster: &Cluster, endpoints: &[Endpoint], peer_address: String) -> RegisterBroker {
+    let endpoints: Vec<_> = endpoints.iter().map(EndpointRecord::of).collect();
+    let first = endpoints.first().cloned().unwrap_or_default();
+    let rack = Some(cluster.config.fixed.broker_rack.clone()).filter(|r| !r.is_empty());
+    RegisterBroker {
+        id: cluster.id.0,
+        host: first.host,
+        port: first.port,
+        rack,
+        peer_address,
+        incarnation: cluster.data_dir.incarnation.as_bytes().to_vec(),
+        cluster_id: Uuid::new_v4().simple().to_string()[..22].to_owned(),
+        features: features::known(),
+        endpoints,
+    }
+}
+
+/// Registers, trying until the cluster is formed, and again when the metadata begin to say more of
+/// brokers: what they know, and where each of their listeners is.
+pub async fn keep(
+    cluster: Arc<Cluster>,
+    registration: RegisterBroker,
+    mut changed: watch::Receiver<u64>,
+    fail: watch::Sender<Option<String>>,
+    mut stop: watch::Receiver<bool>,
+) {
+    let mut registered = false;
+    loop {
+        changed.borrow_and_update();
+        if registered && is_known(&cluster.metadata.load(), &registration) {
+            tokio::select! {
+                result = changed.changed() => if result.is_err() { return },
+                _ = stop.wait_for(|s| *s) => return,
+            }
+            continue;
+        }
+        let version = version(&cluster);
+        if version > FIRST
+            && let Err(reason) = first_user::check(&cluster.config)
+        {
+            // As soon as there is a leader, the others have said whether there is a cluster
+            // already.
+            if cluster.node.metadata_leader().is_some() {
+                let _ = fail.send(Some(reason));
+                return;
+            }
+            tokio::select! {
+                () = tokio::time::sleep(RETRY) => {}
+                _ = stop.wait_for(|s| *s) => return,
+            }
+            continue;
+        }
+        let envelope = Envelope {
+            version,
+            command: Some(Command::RegisterBroker(registration.clone())),
+        };
+        let proposed = propose_as(&cluster, envelope).await;
+        if proposed.is_ok() && !registered {
+            // Clients are served as soon as this broker has joined, and may want to log in.
+            first_user::make(&cluster).await;
+        }
+        match proposed {
+            Ok(reply) => match joined(&cluster, &reply) {
+                Ok(()) => {
+                    if !registered {
+                        warn_of_one_address(&cluster.metadata.load(), &registration);
+                    }
+                    registered = true;
+                }
+                Err(reason) => {
+                    let _ = fail.send(Some(reason));
+                    return;
+                }
+            },
+            Err(Refused {
+                // Of another folder, or of a build that is too old for what the cluster uses.
+                error:
+                    ResponseError::DuplicateBrokerRegistration | ResponseError::UnsupportedVersion,
+                message,
+            }) => {
+                let _ = fail.send(Some(message));
+                return;
+            }
+            Err(refused) => {
+                tracing::debug!("not registered yet: {}", refused.message);
+                tokio::select! {
+                    () = tokio::time::sleep(RETRY) => {}
+                    _ = stop.wait_for(|s| *s) => return,
+                }
+            }
+        }
+    }
+}
+
+/// Whether the metadata have all that they can have of this broker.
+fn is_known(image: &MetadataImage, registration: &RegisterBroker) -> bool {
+    let id = BrokerId(registration.id);
+    let Some(known) = image.brokers.get(&id) else {
+        return true;
+    };
+    let version = image.metadata_version();
+    let has_features = || {
+        let features = features::known_of(&registration.features);
+        image.broker_features.get(&id) == Some(&features)
+    };
+    (version < FIRST_WITH_FEATURES || has_features())
+        && (version < FIRST_WITH_ENDPOINTS || known.endpoints == registration.meta().endpoints)
+}
+
+/// Says that clients of further listeners are led to the first ones, as long as they are.
+fn warn_of_one_address(image: &MetadataImage, registration: &RegisterBroker) {
+    let version = image.metadata_version();
+    if version >= FIRST_WITH_ENDPOINTS || registration.endpoints.len() < 2 {
+        return;
+    }
+    tracing::warn!(
+        "clients of all listeners are told the addresses of each broker's first one, as the cluster is at \
+         metadata.version {version}: once every broker runs a build that knows {FIRST_WITH_ENDPOINTS}, raise it \
+         with `tidelog cluster feature set metadata.version {FIRST_WITH_ENDPOINTS}`"
+    );
+}
+
+/// Version of the command: the first registration of all gives the new cluster its
+/// `metadata.version`.
+fn version(cluster: &Cluster) -> u32 {
+    let seeds = cluster.config.seeds();
+    let founds = seeds.is_empty() || seeds.iter().any(|seed| seed.broker == cluster.id);
+    let is_new = cluster.data_dir.cluster_id().is_empty()
+        && cluster.metadata.load().cluster_id.is_empty()
+        && !cluster.node.cluster_exists();
+    if !founds || !is_new {
+        return FIRST;
+    }
+    let known = seeds
+        .iter()
+        .filter_map(|seed| cluster.node.known_metadata_version(seed.broker));
+    known.min().unwrap_or(NEWEST).min(NEWEST)
+}
+
+fn joined(cluster: &Cluster, reply: &Reply) -> Result<(), String> {
+    cluster
+        .data_dir
+        .join_cluster(&reply.cluster_id)
+        .map_err(|e| e.to_string())?;
+    cluster.node.set_cluster(&reply.cluster_id);
+    if !cluster.registered.send_replace(true) {
+        tracing::info!(
+            "registered as broker {} of cluster {}",
+            cluster.id,
+            reply.cluster_id
+        );
+    }
+    Ok(())
+}

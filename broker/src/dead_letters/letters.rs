@@ -1,0 +1,360 @@
+//! Dead letters as records: headers that say which record was given up and why, and its key,
+//! value and headers where the group wants a copy. Names and texts are Kafka's (KIP-1191). Kafka has
+//! no `__dlq.errors.topic.id`, and does not copy headers.
+//!
+//! The record's own headers come first. A redrive relies on that to tell them from the broker's.
+
+use crate::shares::Dead;
+use crate::shares::dead_letters::redrive::GROUP_HEADER;
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use bytes::Bytes;
+use std::collections::HashMap;
+use std::ops::Deref;
+use tidelog_storage::batch::{BatchBuilder, BatchHeader, RecordView, for_each_record, rebuild};
+use tidelog_storage::compression::Compression;
+use tidelog_storage::log::GivenUp;
+use uuid::Uuid;
+
+/// What a record takes beside its key, its value, and its headers' names and values; at most.
+const FRAMING_BYTES: usize = 128;
+/// The two lengths of a copied header, at most.
+const HEADER_FRAMING_BYTES: usize = 10;
+
+/// Where the records are that were given up, and by whom.
+#[derive(Debug, Clone, Copy)]
+pub struct Origin<'a> {
+    pub topic: &'a str,
+    pub topic_id: Uuid,
+    pub partition: i32,
+    pub group: &'a str,
+}
+
+/// What a batch may be.
+#[derive(Debug, Clone, Copy)]
+pub struct Terms {
+    /// Letters are joined up to this size; a larger one goes alone.
+    pub joined_bytes: usize,
+    /// What the topic takes.
+    pub bytes_max: usize,
+    pub now_ms: i64,
+}
+
+/// The letters of the first of some records.
+#[derive(Debug)]
+pub struct Letters {
+    pub batch: Bytes,
+    pub count: usize,
+}
+
+/// Writes a batch of as many letters as may be joined, and one at least. For their copies
+/// `batch_at` gives the batch that has a record; the letter of what is not there has none.
+///
+/// # Errors
+/// Those of `batch_at`.
+pub fn write<B: Deref<Target = [u8]>, E>(
+    origin: Origin<'_>,
+    dead: &[Dead],
+    terms: Terms,
+    mut batch_at: impl FnMut(i64) -> Result<Option<B>, E>,
+) -> Result<Letters, E> {
+    let joined_bytes = terms.joined_bytes.min(terms.bytes_max);
+    let mut batch = BatchBuilder::new(0, 0, terms.now_ms, None);
+    let mut copies = Copies::default();
+    let mut codec = Compression::None;
+    for record in dead {
+        if record.offset >= copies.below {
+            if copies.are_cut {
+                break;
+            }
+            copies = match batch_at(record.offset)? {
+                Some(batch) => Copies::of(&batch, dead, joined_bytes),
+                None => Copies::none_at(record.offset),
+            };
+            if codec == Compression::None {
+                codec = copies.codec;
+            }
+        }
+        let copy = copies.records.remove(&record.offset).unwrap_or_default();
+        if !push(&mut batch, origin, record, &copy, joined_bytes) {
+            break;
+        }
+    }
+    let count = batch.records() as usize;
+    let batch = compressed(batch.finish(), codec, terms.bytes_max);
+    Ok(Letters { batch, count })
+}
+
+/// False when there is no room for it.
+fn push(
+    batch: &mut BatchBuilder,
+    origin: Origin<'_>,
+    record: &Dead,
+    copy: &Copy,
+    joined_bytes: usize,
+) -> bool {
+    let topic_id = URL_SAFE_NO_PAD.encode(origin.topic_id);
+    let partition = origin.partition.to_string();
+    let offset = record.offset.to_string();
+    let deliveries = record.deliveries.to_string();
+    let headers = [
+        ("__dlq.errors.topic", origin.topic),
+        ("__dlq.errors.partition", &partition),
+        ("__dlq.errors.offset", &offset),
+        ("__dlq.errors.group", origin.group),
+        ("__dlq.errors.delivery.count", &deliveries),
+        ("__dlq.errors.message", reason(record.reason)),
+        ("__dlq.errors.topic.id", &topic_id),
+    ];
+    let of_headers = headers.iter().map(|(name, value)| name.len() + value.len());
+    let bytes = FRAMING_BYTES + of_headers.sum::<usize>() + copy.bytes();
+    if !batch.is_empty() && batch.len() + bytes > joined_bytes {
+        return false;
+    }
+    let headers = headers.map(|(name, value)| (name.as_bytes(), Some(value.as_bytes())));
+    let own = copy.headers.iter();
+    let own = own.map(|(name, value)| (name.as_slice(), value.as_deref()));
+    let headers: Vec<_> = own.chain(headers).collect();
+    batch.push_with_headers(copy.key.as_deref(), copy.value.as_deref(), &headers);
+    true
+}
+
+/// In Kafka's words: programs compare them.
+fn reason(reason: GivenUp) -> &'static str {
+    match reason {
+        GivenUp::Rejected => "Offset rejected by client.",
+        GivenUp::Exhausted => "Offset delivery count exceeded the threshold.",
+    }
+}
+
+/// In the codec that consumers of the original know already; or in one that may make it fit.
+fn compressed(batch: Bytes, codec: Compression, bytes_max: usize) -> Bytes {
+    let codec = match codec {
+        Compression::None if batch.len() > bytes_max => Compression::Zstd,
+        codec => codec,
+    };
+    if codec == Compression::None {
+        return batch;
+    }
+    let smaller = rebuild::recompressed(&batch, codec).ok();
+    let smaller = smaller.filter(|smaller| smaller.len() < batch.len());
+    smaller.map_or(batch, Bytes::from)
+}
+
+/// The contents of a record.
+#[derive(Default)]
+struct Copy {
+    key: Option<Vec<u8>>,
+    value: Option<Vec<u8>>,
+    headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+}
+
+impl Copy {
+    fn of(record: &RecordView<'_>) -> Copy {
+        let headers = record.headers().unwrap_or_default().into_iter();
+        // An earlier redrive added this header; it is not part of the job.
+        let headers = headers.filter(|(name, _)| *name != GROUP_HEADER);
+        let headers = headers.map(|(name, value)| (name.to_vec(), value.map(<[u8]>::to_vec)));
+        Copy {
+            key: record.key.map(<[u8]>::to_vec),
+            value: record.value.map(<[u8]>::to_vec),
+            headers: headers.collect(),
+        }
+    }
+
+    /// Its uncompressed size in a batch, at most.
+    fn bytes(&self) -> usize {
+        let length = |part: &Option<Vec<u8>>| part.as_ref().map_or(0, Vec::len);
+        let headers = self.headers.iter();
+        let headers =
+            headers.map(|(name, value)| HEADER_FRAMING_BYTES + name.len() + length(value));
+        length(&self.key) + length(&self.value) + headers.sum::<usize>()
+    }
+}
+
+/// Copies of those records of one batch that were given up.
+#[derive(Default)]
+struct Copies {
+    records: HashMap<i64, Copy>,
+    /// They are all below this offset.
+    below: i64,
+    /// The batch has more, for which there is no room.
+    are_cut: bool,
+    codec: Compression,
+}
+
+impl Copies {
+    fn none_at(offset: i64) -> Copies {
+        Copies {
+            below: offset + 1,
+            ..Copies::default()
+        }
+    }
+
+    fn of(batch: &[u8], dead: &[Dead], joined_bytes: usize) -> Copies {
+        let mut copies = Copies::default();
+        if let Ok(header) = BatchHeader::parse(batch) {
+            copies.below = header.last_offset() + 1;
+            copies.codec = header.compression().unwrap_or_default();
+        }
+        let (mut bytes, mut cut_at) = (0, None);
+        // Of a batch that cannot be read to its end members have had no more either.
+        let _ = for_each_record(batch, |record| {
+            if dead
+                .binary_search_by_key(&record.offset, |dead| dead.offset)
+                .is_err()
+            {
+                return true;
+            }
+            if bytes > joined_bytes {
+                cut_at = Some(record.offset);
+                return false;
+            }
+            let copy = Copy::of(&record);
+            bytes += copy.bytes();
+            copies.records.insert(record.offset, copy);
+            true
+        });
+        copies.are_cut = cut_at.is_some();
+        copies.below = cut_at.unwrap_or(copies.below);
+        copies
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+    use std::convert::Infallible;
+
+    const ORIGIN: Origin<'static> = Origin {
+        topic: "jobs",
+        topic_id: Uuid::from_u128(5),
+        partition: 3,
+        group: "workers",
+    };
+
+    fn up_to(bytes_max: usize) -> Terms {
+        Terms {
+            joined_bytes: 1 << 20,
+            bytes_max,
+            now_ms: 77,
+        }
+    }
+
+    fn dead(offset: i64) -> Dead {
+        Dead {
+            offset,
+            deliveries: 5,
+            reason: GivenUp::Exhausted,
+        }
+    }
+
+    /// Ten records from `first` on, each with `bytes` of value.
+    fn batch(first: i64, bytes: usize, codec: Compression) -> Bytes {
+        let mut batch = BatchBuilder::new(first, 0, 1, None);
+        for offset in first..first + 10 {
+            let value = vec![b'v'; bytes];
+            batch.push(offset.to_string().as_bytes(), Some(&value));
+        }
+        compressed(batch.finish(), codec, usize::MAX)
+    }
+
+    /// Offsets and copies, as the headers and records of a letter say.
+    fn read(letters: &Letters) -> Vec<(i64, Option<String>, Option<usize>)> {
+        let mut all = Vec::new();
+        for_each_record(&letters.batch, |record| {
+            let headers = record.headers().expect("headers");
+            let value = |name: &str| {
+                let header = headers.iter().find(|(key, _)| *key == name.as_bytes());
+                let value = header.and_then(|(_, value)| *value).expect("the header");
+                String::from_utf8(value.to_vec()).expect("text")
+            };
+            let offset = value("__dlq.errors.offset").parse().expect("a number");
+            let key = record
+                .key
+                .map(|key| String::from_utf8_lossy(key).into_owned());
+            all.push((offset, key, record.value.map(<[u8]>::len)));
+            true
+        })
+        .expect("readable");
+        assert_eq!(all.len(), letters.count);
+        all
+    }
+
+    #[test]
+    fn a_letter_has_the_headers_that_kafka_writes() {
+        let record = Dead {
+            reason: GivenUp::Rejected,
+            ..dead(42)
+        };
+        let none = |_| Ok::<_, Infallible>(None::<Bytes>);
+        let Ok(letters) = write(ORIGIN, &[record], up_to(1000), none);
+        let mut seen = Vec::new();
+        for_each_record(&letters.batch, |record| {
+            assert_eq!(
+                (record.key, record.value, record.timestamp),
+                (None, None, 77)
+            );
+            let headers = record.headers().expect("headers").into_iter();
+            seen.extend(headers.map(|(name, value)| {
+                [name, value.unwrap_or_default()].map(|t| String::from_utf8_lossy(t).into_owned())
+            }));
+            true
+        })
+        .expect("readable");
+        let expected = [
+            ["__dlq.errors.topic", "jobs"],
+            ["__dlq.errors.partition", "3"],
+            ["__dlq.errors.offset", "42"],
+            ["__dlq.errors.group", "workers"],
+            ["__dlq.errors.delivery.count", "5"],
+            ["__dlq.errors.message", "Offset rejected by client."],
+            ["__dlq.errors.topic.id", "AAAAAAAAAAAAAAAAAAAABQ"],
+        ];
+        assert_eq!(seen, expected);
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(48))]
+
+        /// Whatever was given up, all have a letter in the end, in order, with what the log still
+        /// has, in batches that keep to the limit.
+        #[test]
+        fn every_record_has_one_letter(
+            offsets in prop::collection::btree_set(0..60i64, 1..40),
+            gone in prop::collection::btree_set(0..6i64, 0..3),
+            bytes in prop_oneof![Just(0usize), Just(10), Just(700)],
+            codec in prop::sample::select(vec![Compression::None, Compression::Lz4, Compression::Zstd]),
+            bytes_max in 400..4000usize,
+        ) {
+            let all: Vec<Dead> = offsets.iter().copied().map(dead).collect();
+            let batch_at = |offset: i64| {
+                let is_gone = gone.contains(&(offset / 10));
+                Ok::<_, Infallible>((!is_gone).then(|| batch(offset / 10 * 10, bytes, codec)))
+            };
+            let (mut left, mut seen) = (&all[..], Vec::new());
+            while !left.is_empty() {
+                let Ok(letters) = write(ORIGIN, left, up_to(bytes_max), batch_at);
+                prop_assert!(letters.count > 0);
+                prop_assert!(letters.count == 1 || letters.batch.len() <= bytes_max);
+                seen.extend(read(&letters));
+                left = &left[letters.count..];
+            }
+            let expected: Vec<_> = offsets.iter().map(|offset| {
+                let copy = (!gone.contains(&(offset / 10))).then(|| (offset.to_string(), bytes));
+                let (key, value) = copy.unzip();
+                (*offset, key, value)
+            }).collect();
+            prop_assert_eq!(seen, expected);
+        }
+    }
+
+    #[test]
+    fn what_does_not_fit_is_compressed() {
+        let large = |_| Ok::<_, Infallible>(Some(batch(0, 50_000, Compression::None)));
+        let Ok(letters) = write(ORIGIN, &[dead(0), dead(1)], up_to(10_000), large);
+        assert_eq!(read(&letters), [(0, Some("0".to_owned()), Some(50_000))]);
+        assert!(letters.batch.len() < 10_000);
+    }
+}

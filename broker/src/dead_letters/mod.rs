@@ -1,0 +1,325 @@
+//! Dead letters (KIP-1191): what a share group gives up is written to a topic of its choice, and
+//! only then is the group done with it. So a failure may double a letter, but lose none.
+//!
+//! [`DeadLetters`] knows where records wait for that. A task each writes them: [`topic`] says where
+//! to, [`letters`] makes the batches, and [`send`] appends them. While that does not work, the
+//! records stay [`tidelog_storage::log::ShareState::Dead`] and are tried again.
+
+mod letters;
+pub mod send;
+
+use crate::blocking::blocking;
+use crate::clock::now_ms;
+use crate::cluster::Cluster;
+use crate::config::table::GroupValues;
+use crate::dead_letters::letters::{Letters, Origin, Terms};
+use crate::metadata::Topic;
+use crate::partitions::find::find_led;
+use crate::produce::Appender;
+use crate::shares::dead_letters::{Source, Trouble, topic};
+use crate::shares::{Dead, ShareError};
+use kafka_protocol::error::ResponseError;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+use tidelog_replication::{GroupId, Partition, Role};
+use tidelog_storage::batch::BatchHeader;
+use tidelog_storage::error::StorageError;
+use tidelog_storage::log::{PartitionLog, ShareState, Slice};
+use tokio::sync::{Semaphore, watch};
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::Instant;
+
+/// How often partitions are looked at that this broker has come to lead: nobody else may ask for
+/// the group there.
+const LOOK_PAUSE: Duration = Duration::from_secs(5);
+/// So often after a leader has changed: a partition may be opened a moment after that.
+const LOOKS: u8 = 2;
+const RETRY_MIN: Duration = Duration::from_millis(250);
+const RETRY_MAX: Duration = Duration::from_secs(30);
+/// Bytes that letters are joined up to; a larger one goes alone.
+const JOINED_BYTES: usize = 1 << 20;
+/// Batches that are made and sent at a time: each is in memory.
+const SENDING_MAX: usize = 32;
+
+/// Writes dead letters until `stop`. `changes` tells of changed metadata: what stood in the way may
+/// be gone.
+pub async fn run(
+    appender: Arc<Appender>,
+    changes: watch::Receiver<u64>,
+    mut stop: watch::Receiver<bool>,
+) {
+    let sending = Arc::new(Semaphore::new(SENDING_MAX));
+    // Dropped with this task, which ends all of them.
+    let mut writing = JoinSet::new();
+    let mut busy: BTreeMap<Source, AbortHandle> = BTreeMap::new();
+    let mut wanted = BTreeSet::new();
+    let mut looked_at = LookedAt::new(&appender.cluster);
+    let mut look = tokio::time::interval(LOOK_PAUSE);
+    look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            woken = appender.shares.dead_letters.woken() => wanted.extend(woken),
+            _ = look.tick() => wanted.extend(looked_at.left_by_others(&appender.cluster)),
+            Some(_) = writing.join_next() => {}
+            _ = stop.wait_for(|s| *s) => return,
+        }
+        busy.retain(|_, task| !task.is_finished());
+        // What is woken while its task ends has another one after that.
+        let free = wanted.extract_if(.., |source| !busy.contains_key(source));
+        for source in free.collect::<Vec<_>>() {
+            let writer = Writer {
+                appender: appender.clone(),
+                sending: sending.clone(),
+                source: source.clone(),
+                too_large: HashMap::new(),
+            };
+            busy.insert(source, writing.spawn(writer.run(changes.clone())));
+        }
+    }
+}
+
+/// Which partitions this broker led when it last looked for what others have left.
+struct LookedAt {
+    epochs: HashMap<GroupId, i32>,
+    /// Tells of changed leaders: without one there is nothing new to look at.
+    leaders: watch::Receiver<u64>,
+    /// Looks still to be taken.
+    due: u8,
+}
+
+impl LookedAt {
+    fn new(cluster: &Cluster) -> LookedAt {
+        LookedAt {
+            epochs: HashMap::new(),
+            leaders: cluster.node.watch_leaders(),
+            due: LOOKS,
+        }
+    }
+
+    /// Where records wait in partitions that this broker has come to lead since the last look.
+    fn left_by_others(&mut self, cluster: &Cluster) -> Vec<Source> {
+        if self.leaders.has_changed().unwrap_or(true) {
+            self.leaders.mark_unchanged();
+            self.due = LOOKS;
+        }
+        if self.due == 0 {
+            return Vec::new();
+        }
+        self.due -= 1;
+        let image = cluster.metadata.load_full();
+        let mut found = Vec::new();
+        for topic in image.topics.values() {
+            for (index, meta) in topic.partitions.iter().enumerate() {
+                let Some(partition) = cluster.node.partition(meta.group) else {
+                    self.epochs.remove(&meta.group);
+                    continue;
+                };
+                let Role::Leader { epoch, ready } = partition.role() else {
+                    continue;
+                };
+                if !ready {
+                    self.due = self.due.max(1);
+                }
+                if !ready || self.epochs.insert(meta.group, epoch) == Some(epoch) {
+                    continue;
+                }
+                let groups = partition.log().share_groups().into_iter();
+                let groups = groups.filter(|group| has_dead(partition.log(), group));
+                found.extend(groups.map(|group| Source {
+                    topic: topic.id,
+                    partition: index as i32,
+                    group,
+                }));
+            }
+        }
+        found
+    }
+}
+
+fn has_dead(log: &PartitionLog, group: &str) -> bool {
+    let is_dead = |state| matches!(state, ShareState::Dead { .. });
+    let progress = log.share_progress(group);
+    progress.is_some_and(|progress| progress.runs().any(|run| is_dead(run.state)))
+}
+
+/// Writes the dead letters of one group in one partition.
+struct Writer {
+    appender: Arc<Appender>,
+    sending: Arc<Semaphore>,
+    source: Source,
+    /// Offsets whose letters the topic does not take, and since when. Others do not wait for them.
+    too_large: HashMap<i64, Instant>,
+}
+
+/// What one try comes to.
+enum Outcome {
+    /// There may be more.
+    Written,
+    /// They are written, and that they are is lost: another leader may have come.
+    Lost,
+    /// There are none left, or another broker has to write them.
+    Over,
+}
+
+impl Writer {
+    /// Until none are left, or another broker leads the partition.
+    async fn run(mut self, mut changes: watch::Receiver<u64>) {
+        let broker = self.appender.clone();
+        let waiting = &appender.shares.dead_letters;
+        let mut pause = RETRY_MIN;
+        loop {
+            changes.borrow_and_update();
+            match self.write_some().await {
+                Ok(Outcome::Written) => {
+                    pause = RETRY_MIN;
+                    if self.too_large.is_empty() {
+                        waiting.flows(&self.source);
+                    }
+                    continue;
+                }
+                Ok(Outcome::Lost) => {}
+                Ok(Outcome::Over) => return waiting.flows(&self.source),
+                Err((trouble, count)) => waiting.is_stuck(&self.source, &trouble, count),
+            }
+            tokio::time::sleep(RETRY_MIN).await;
+            // Whoever makes the topic does not want to wait.
+            let changed = tokio::time::timeout(pause, changes.changed()).await;
+            if changed.is_ok() {
+                self.too_large.clear();
+            }
+            pause = match self.too_large.is_empty() {
+                true => (pause * 2).min(RETRY_MAX),
+                // There may be others by then.
+                false => RETRY_MIN,
+            };
+        }
+    }
+
+    /// Writes one batch of letters. An error comes with how many wait at least.
+    async fn write_some(&mut self) -> Result<Outcome, (Trouble, usize)> {
+        let (appender, source) = (self.appender.clone(), self.source.clone());
+        let cluster = &appender.cluster;
+        let image = cluster.metadata.load_full();
+        let Some(topic) = image.topic_by_id(source.topic) else {
+            return Ok(Outcome::Over);
+        };
+        let queue = appender.shares.find(topic, source.partition, &source.group);
+        let Ok(Some(queue)) = queue else {
+            return Ok(Outcome::Over);
+        };
+        let dead = queue.dead();
+        let count = dead.len();
+        if dead.is_empty() {
+            return Ok(Outcome::Over);
+        }
+        let group = cluster.settings().group(&source.group);
+        let name = &group.errors_deadletterqueue_topic_name;
+        // A group that gives up records of its own dead letters has them there already.
+        if name.is_empty() || *name == topic.name {
+            let offsets: Vec<i64> = dead.iter().map(|dead| dead.offset).collect();
+            return buried(queue.buried(&offsets, false).await);
+        }
+        let to = topic::find(cluster, name).await;
+        let to = to.map_err(|trouble| (trouble, count))?;
+        self.too_large
+            .retain(|_, since| since.elapsed() < RETRY_MAX);
+        let fits = |dead: &Dead| !self.too_large.contains_key(&dead.offset);
+        let dead: Vec<Dead> = dead.into_iter().filter(fits).collect();
+        if dead.is_empty() {
+            return Err((Trouble::TooLarge(to.name.clone()), count));
+        }
+        let sending = self.sending.clone();
+        let _permit = sending.acquire().await;
+        let letters = write_letters(cluster, topic, &source, (&group, &to), &dead);
+        let Some(letters) = letters.map_err(|trouble| (trouble, count))? else {
+            return Ok(Outcome::Over);
+        };
+        let partition = source.partition as usize % to.partitions.len().max(1);
+        let written = &dead[..letters.count];
+        match crate::dead_letters::send::append(&appender, &to, partition, letters.batch).await {
+            Ok(()) => {
+                let offsets: Vec<i64> = written.iter().map(|dead| dead.offset).collect();
+                buried(queue.buried(&offsets, true).await)
+            }
+            Err((ResponseError::MessageTooLarge, reason)) => {
+                tracing::debug!(?source, offset = written[0].offset, "dead letter: {reason}");
+                let offsets = written.iter().map(|dead| dead.offset);
+                let now = Instant::now();
+                self.too_large.extend(offsets.map(|offset| (offset, now)));
+                Ok(Outcome::Written)
+            }
+            Err((_, reason)) => {
+                let name = to.name.clone();
+                Err((Trouble::Refused { name, reason }, count))
+            }
+        }
+    }
+}
+
+fn buried(buried: Result<(), ShareError>) -> Result<Outcome, (Trouble, usize)> {
+    Ok(match buried {
+        Ok(()) => Outcome::Written,
+        Err(_) => Outcome::Lost,
+    })
+}
+
+/// `None` when this broker does not lead the partition any more.
+fn write_letters(
+    cluster: &Cluster,
+    from: &Topic,
+    source: &Source,
+    (group, to): (&GroupValues, &Topic),
+    dead: &[Dead],
+) -> Result<Option<Letters>, Trouble> {
+    let Ok(found) = find_led(cluster, from, source.partition, -1) else {
+        return Ok(None);
+    };
+    let terms = Terms {
+        joined_bytes: JOINED_BYTES,
+        bytes_max: cluster.settings().topic(to).max_message_bytes,
+        now_ms: now_ms(),
+    };
+    let origin = Origin {
+        topic: &from.name,
+        topic_id: from.id,
+        partition: source.partition,
+        group: &source.group,
+    };
+    let copies = group.errors_deadletterqueue_copy_record_enable;
+    let write = || {
+        crate::dead_letters::letters::write(origin, dead, terms, |offset| {
+            if copies {
+                batch_at(&found.partition, offset)
+            } else {
+                Ok(None)
+            }
+        })
+    };
+    // Copies may have to come from the disk, and be compressed.
+    let letters = if copies { blocking(write) } else { write() };
+    letters.map(Some).map_err(|error| {
+        tracing::error!("copies of dead letters: {error}");
+        Trouble::Unreadable
+    })
+}
+
+/// The batch with the record at `offset`, if the log has it still.
+fn batch_at(partition: &Arc<Partition>, offset: i64) -> Result<Option<Slice>, StorageError> {
+    let read = partition.log().read(offset, i64::MAX, 1, true);
+    let read = match read {
+        Ok(read) => read,
+        Err(StorageError::OffsetOutOfRange { .. }) => return Ok(None),
+        Err(error) => {
+            if matches!(error, StorageError::Corrupt { .. }) {
+                partition.mend(offset);
+            }
+            return Err(error);
+        }
+    };
+    let holds = |batch: &Slice| {
+        let header = BatchHeader::parse(batch);
+        header.is_ok_and(|header| header.base_offset <= offset && offset <= header.last_offset())
+    };
+    Ok(read.slices.into_iter().next().filter(holds))
+}

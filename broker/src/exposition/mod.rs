@@ -1,0 +1,13 @@
+//! Renders the broker's metrics for Prometheus: the counters of [`crate::metrics`], and the gauges
+//! that are read for each scrape.
+
+mod login;
+mod numbers;
+pub mod page;
+mod process;
+mod quotas;
+mod records;
+mod shares;
+#[cfg(test)]
+mod tests;
+mod tls;

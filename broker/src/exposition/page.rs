@@ -1,0 +1,60 @@
+//! The page at `/metrics`.
+
+use super::{login, numbers, process, quotas, records, shares, tls};
+use crate::broker::Broker;
+use std::fmt::Write as _;
+use tidelog_storage::journal::JournalMetrics;
+
+/// The histogram of the journal's syncs.
+pub const JOURNAL_SYNC: &str = "tidelog_journal_sync_seconds";
+
+/// The text `/metrics` answers with.
+pub fn render(broker: &Broker) -> String {
+    let mut text = broker.metrics.encode();
+    if text.is_empty() {
+        return text;
+    }
+    // The registry ends its text; gauges read now go before that.
+    let end = "# EOF\n";
+    text.truncate(text.len() - if text.ends_with(end) { end.len() } else { 0 });
+    let node = broker.cluster.node.metrics();
+    numbers::render(&mut text, broker, &node);
+    journal_latency(&mut text, &node.journal);
+    tls::render(&mut text, &broker.tls);
+    quotas::render(&mut text, &broker.quotas);
+    login::render(&mut text, &broker.gates);
+    shares::render(&mut text, broker);
+    records::render(
+        &mut text,
+        &broker.figures.history,
+        &broker.cluster.metadata.load(),
+    );
+    process::render(&mut text);
+    broker.telemetry.render(&mut text);
+    text.push_str(end);
+    text
+}
+
+fn journal_latency(text: &mut String, journal: &JournalMetrics) {
+    let name = JOURNAL_SYNC;
+    let _ = writeln!(
+        text,
+        "# HELP {name} Time of a journal sync.\n# TYPE {name} histogram"
+    );
+    let mut below = 0;
+    for (bound_us, count) in JournalMetrics::bucket_bounds_us()
+        .iter()
+        .zip(&journal.sync_buckets)
+    {
+        below += count;
+        let bound = *bound_us as f64 / 1e6;
+        let _ = writeln!(text, "{name}_bucket{{le=\"{bound}\"}} {below}");
+    }
+    let _ = writeln!(
+        text,
+        "{name}_bucket{{le=\"+Inf\"}} {}\n{name}_sum {}\n{name}_count {}",
+        journal.syncs,
+        journal.sync_total_us as f64 / 1e6,
+        journal.syncs
+    );
+}

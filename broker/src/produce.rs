@@ -1,0 +1,403 @@
+//! Takes batches of records into partitions that this broker leads.
+//!
+//! A batch is normally validated and proposed at once, so that batches enter a partition in the
+//! order in which they arrive. One that takes long to decompress is deferred to a task, together
+//! with its producer's later batches. The caller then waits for [`Appending::outcome`].
+
+pub mod decompression;
+mod ordering;
+mod validation;
+
+use crate::clock::now_ms;
+use crate::cluster::Cluster;
+use crate::config::TopicConfig;
+use crate::coordinator::Coordinator;
+use crate::coordinator::transaction::TransactionShard;
+use crate::coordinator::transaction::verify::{self, Admitted, Question, Unconfirmed, Verifier};
+use crate::metadata::Topic;
+use crate::partitions::find::{PartitionError, find_replica};
+use crate::shares::Shares;
+use crate::topic_name::is_internal;
+use crate::traces::{Failure, Request};
+use bytes::Bytes;
+use decompression::{InlineAllowance, Slot, USUAL_BYTES_MAX};
+use ordering::{ProducerKey, ProducerTicket, Ticket, TicketQueue};
+use std::sync::Arc;
+use tidelog_replication::{Appended, Partition, ProposeError, Role};
+use tidelog_storage::batch::{self, BatchError, BatchHeader};
+use tidelog_storage::compression::Compression;
+use tokio::task::JoinSet;
+pub use validation::WrongRecord;
+use validation::{Validated, ValidationError, decompressed_bytes_max, inspect, prepare};
+
+/// Why a partition does not take records.
+#[derive(Debug, thiserror::Error)]
+pub enum ProduceError {
+    #[error(transparent)]
+    Partition(#[from] PartitionError),
+    #[error("Cannot append to internal topic {0}")]
+    Internal(String),
+    #[error("fewer replicas are in sync than min.insync.replicas")]
+    TooFewInSync,
+    #[error("the disk of this broker is nearly full")]
+    DiskFull,
+    #[error(transparent)]
+    Batch(#[from] BatchError),
+    #[error("the client's version of the protocol has no {0:?}")]
+    CodecTooNew(Compression),
+    #[error("no records")]
+    NoRecords,
+    /// And the records that are to blame: their places in the batch, and what is wrong with each.
+    #[error("{}", .0.text())]
+    Records(WrongRecord, Vec<(i32, WrongRecord)>),
+    #[error("a transactional batch without a transactional id")]
+    NoTransaction,
+    #[error(transparent)]
+    Unconfirmed(#[from] Unconfirmed),
+    #[error(transparent)]
+    Proposal(#[from] ProposeError),
+}
+
+impl From<ValidationError> for ProduceError {
+    fn from(error: ValidationError) -> ProduceError {
+        match error {
+            ValidationError::Batch(error) => ProduceError::Batch(error),
+            ValidationError::Records(reason, records) => ProduceError::Records(reason, records),
+        }
+    }
+}
+
+/// The parts of the broker that take a batch into a partition.
+pub struct Appender {
+    pub cluster: Arc<Cluster>,
+    pub shares: Arc<Shares>,
+    /// Holds transactional batches until their coordinator confirms the transaction.
+    pub verifier: Arc<Verifier>,
+    pub transactions: Arc<Coordinator<TransactionShard>>,
+}
+
+/// The batches that one client wants to have written together.
+pub struct Producing<'a> {
+    pub appender: &'a Arc<Appender>,
+    /// Whether `min.insync.replicas` counts.
+    pub in_sync: bool,
+    /// A codec that the client's version of the protocol does not have.
+    pub without_codec: Option<Compression>,
+    /// The transaction they belong to.
+    pub transaction: Option<Question>,
+    /// Hears of the batches that are proposed.
+    pub trace: Option<&'a Request>,
+    pub budget: RequestBudget,
+}
+
+/// Limits the share that one request has of the broker's capacity for decompression.
+#[derive(Default)]
+pub struct RequestBudget {
+    inline: InlineAllowance,
+    /// The deferred batches, which are validated one at a time.
+    deferred: Option<TicketQueue>,
+}
+
+/// A batch on its way.
+pub struct Appending {
+    /// −1 where the records keep the producer's time.
+    pub append_time_ms: i64,
+    deciding: Deciding,
+}
+
+enum Deciding {
+    Admitted(Admitted),
+    /// One task, which ends when the caller stops waiting, and so releases the batch's memory.
+    Task(JoinSet<Result<Appended, ProduceError>>),
+}
+
+impl Appending {
+    /// Waits until a majority has the batch, or it is rejected.
+    pub async fn outcome(self) -> Result<Appended, ProduceError> {
+        self.deciding.outcome().await
+    }
+}
+
+impl Deciding {
+    fn spawn(task: impl Future<Output = Result<Appended, ProduceError>> + Send + 'static) -> Self {
+        Deciding::Task(JoinSet::from_iter([task]))
+    }
+
+    async fn outcome(self) -> Result<Appended, ProduceError> {
+        match self {
+            Deciding::Admitted(admitted) => Ok(admitted.proposed().await?.await?),
+            Deciding::Task(mut task) => match task.join_next().await {
+                Some(Ok(outcome)) => outcome,
+                // Only a panic ends the task early.
+                _ => Err(ProposeError::OutcomeUnknown.into()),
+            },
+        }
+    }
+}
+
+impl Producing<'_> {
+    /// Proposes `records` for a partition of `topic`.
+    ///
+    /// # Errors
+    /// Why they cannot be taken; nothing was written then.
+    pub fn append(
+        &mut self,
+        topic: &Topic,
+        config: &Arc<TopicConfig>,
+        index: i32,
+        records: Option<Bytes>,
+    ) -> Result<Appending, ProduceError> {
+        let cluster = &self.appender.cluster;
+        if is_internal(&topic.name) {
+            return Err(ProduceError::Internal(topic.name.clone()));
+        }
+        if self.in_sync && lacks_replicas(cluster, topic, index, config) {
+            return Err(ProduceError::TooFewInSync);
+        }
+        let partition = find_elected(cluster, topic, index)?;
+        if !cluster.node.disk_has_room() {
+            return Err(ProduceError::DiskFull);
+        }
+        let records = records.ok_or(ProduceError::NoRecords)?;
+        let header = batch::validate_produced(&records, config.max_message_bytes)?;
+        if let Some(codec) = self.without_codec
+            && header.compression() == Ok(codec)
+        {
+            return Err(ProduceError::CodecTooNew(codec));
+        }
+        let now_ms = now_ms();
+        let producer = ProducerKey {
+            broker: cluster.id,
+            partition: partition.spec().group,
+            producer_id: header.producer_id.max(-1),
+        };
+        let validated = if producer.has_pending() {
+            None
+        } else {
+            self.validate_inline(&header, &records, config, now_ms)?
+        };
+        let traced = self.trace.map(|trace| (trace, records.clone()));
+        let mut deciding = match validated {
+            Some(batch) => {
+                let question = self.transaction.as_mut();
+                Deciding::Admitted(admit(self.appender, &partition, batch, question)?)
+            }
+            None => {
+                let deferred = Deferred {
+                    header,
+                    records,
+                    config: config.clone(),
+                    now_ms,
+                    partition,
+                    question: self
+                        .transaction
+                        .as_ref()
+                        .map(Question::for_same_transaction),
+                    in_request: self.budget.deferred.get_or_insert_default().take(),
+                    in_producer: producer.take_ticket(),
+                    appender: self.appender.clone(),
+                };
+                Deciding::spawn(deferred.append())
+            }
+        };
+        if let Some(decision) = traced.and_then(|(trace, sent)| trace.writes(topic, index, sent)) {
+            // The trace records when the outcome was known, not when the caller asked for it.
+            deciding = Deciding::spawn(async move {
+                let outcome = deciding.outcome().await;
+                decision.note(outcome.as_ref().map(|a| a.base_offset).map_err(failure));
+                outcome
+            });
+        }
+        Ok(Appending {
+            append_time_ms: if config.log_append_time { now_ms } else { -1 },
+            deciding,
+        })
+    }
+
+    /// `None` if the batch needs more work than the request may do on its thread.
+    fn validate_inline(
+        &mut self,
+        header: &BatchHeader,
+        records: &Bytes,
+        config: &TopicConfig,
+        now_ms: i64,
+    ) -> Result<Option<Validated>, ValidationError> {
+        let allowance = &mut self.budget.inline;
+        let Some(limit) = allowance.limit(header, config.compression) else {
+            return Ok(None);
+        };
+        let result = inspect(header, records, config, now_ms, limit);
+        let read = result.as_ref().map_or(limit, |r| r.decompressed_bytes);
+        allowance.spend(header, config.compression, read);
+        if exceeds_limit(&result) {
+            return Ok(None);
+        }
+        // Renumbering compresses the records again, which the allowance has not covered.
+        let summary = Some(result?).filter(|summary| summary.has_consecutive_offsets);
+        let prepared = summary.map(|summary| prepare(header, records, summary, config, now_ms));
+        Ok(prepared.transpose()?)
+    }
+
+    /// To be called when all are given: asks the transaction's coordinator about those that wait
+    /// for it. That ends by its own timeout, and their outcomes wait for it.
+    pub fn verify(self) {
+        ask_coordinator(self.appender, self.transaction);
+    }
+}
+
+/// A batch that is validated off the request threads, and the parts that propose it afterwards.
+struct Deferred {
+    header: BatchHeader,
+    records: Bytes,
+    config: Arc<TopicConfig>,
+    now_ms: i64,
+    partition: Arc<Partition>,
+    question: Option<Question>,
+    in_request: Ticket,
+    in_producer: ProducerTicket,
+    appender: Arc<Appender>,
+}
+
+impl Deferred {
+    async fn append(mut self) -> Result<Appended, ProduceError> {
+        self.in_request.turn().await;
+        let mut result = self.validate(Slot::Usual, USUAL_BYTES_MAX).await?;
+        if exceeds_limit(&result) {
+            let limit = decompressed_bytes_max(&self.header, &self.config);
+            result = self.validate(Slot::Large, limit).await?;
+        }
+        let batch = result?;
+        // No budget covers the growth of a rewritten batch, so a request has one such at a time.
+        let has_grown = batch.records.len() > 2 * self.records.len();
+        let _in_request = has_grown.then_some(self.in_request);
+        self.in_producer.turn().await;
+        let question = self.question.as_mut();
+        let admitted = admit(&self.appender, &self.partition, batch, question)?;
+        drop(self.in_producer);
+        ask_coordinator(&self.appender, self.question);
+        Ok(admitted.proposed().await?.await?)
+    }
+
+    fn validate(
+        &self,
+        slot: Slot,
+        limit: usize,
+    ) -> impl Future<Output = Result<Result<Validated, ValidationError>, ProposeError>> + use<>
+    {
+        let (header, records, now_ms) = (self.header, self.records.clone(), self.now_ms);
+        let (config, host) = (
+            self.config.clone(),
+            self.appender.cluster.node.host().clone(),
+        );
+        let work = move || {
+            let summary = inspect(&header, &records, &config, now_ms, limit)?;
+            Ok(prepare(&header, &records, summary, &config, now_ms)?)
+        };
+        async move { slot.run(&host, work).await.ok_or(ProposeError::Stopped) }
+    }
+}
+
+/// Describes an error for a span.
+fn failure(error: &ProduceError) -> Failure {
+    Failure {
+        class: class(error),
+        reason: error.to_string(),
+    }
+}
+
+/// Few words, as they are counted and searched for.
+fn class(error: &ProduceError) -> &'static str {
+    match error {
+        ProduceError::Proposal(error) => match error {
+            ProposeError::NotLeader { .. } => "not_leader",
+            ProposeError::OutcomeUnknown => "leadership_lost",
+            ProposeError::Rejected(_) => "producer_refused",
+            ProposeError::Timeout => "timeout",
+            ProposeError::Storage(_) => "storage",
+            ProposeError::Stopped => "stopped",
+        },
+        ProduceError::Unconfirmed(_) => "transaction_unconfirmed",
+        _ => "_OTHER",
+    }
+}
+
+fn exceeds_limit<T>(result: &Result<T, ValidationError>) -> bool {
+    matches!(
+        result,
+        Err(ValidationError::Batch(
+            BatchError::DecompressedTooLarge { .. }
+        ))
+    )
+}
+
+/// Proposes a batch, or queues it until the coordinator confirms its transaction.
+fn admit(
+    appender: &Appender,
+    partition: &Arc<Partition>,
+    batch: Validated,
+    question: Option<&mut Question>,
+) -> Result<Admitted, ProduceError> {
+    let Validated { header, records } = batch;
+    if !header.is_transactional() {
+        return Ok(Admitted::Proposed(
+            appender.shares.produce(partition, &header, records),
+        ));
+    }
+    // The state of the transaction is read from the log, which must be fully applied.
+    if !matches!(partition.role(), Role::Leader { ready: true, .. }) {
+        return Err(PartitionError::NotHere.into());
+    }
+    let question = question.ok_or(ProduceError::NoTransaction)?;
+    Ok(appender
+        .verifier
+        .admit(partition, &header, records, question)?)
+}
+
+fn ask_coordinator(appender: &Appender, question: Option<Question>) {
+    if let Some(question) = question.filter(|question| !question.is_empty()) {
+        tokio::spawn(verify::ask(
+            appender.verifier.clone(),
+            appender.transactions.clone(),
+            question,
+        ));
+    }
+}
+
+/// Whether `min.insync.replicas` wants more replicas than are in sync now. A majority always has
+/// what is acknowledged, so that only a higher number can be missed. More than there are cannot be
+/// wanted.
+fn lacks_replicas(cluster: &Cluster, topic: &Topic, index: i32, config: &TopicConfig) -> bool {
+    let partition = usize::try_from(index)
+        .ok()
+        .and_then(|i| topic.partitions.get(i));
+    let Some(partition) = partition else {
+        return false;
+    };
+    let replicas = partition.least_replicas();
+    let wanted = config.min_insync_replicas.min(replicas);
+    if wanted <= replicas / 2 + 1 {
+        return false;
+    }
+    // Whoever does not lead answers so.
+    cluster
+        .node
+        .partition(partition.group)
+        .is_some_and(|replica| {
+            matches!(replica.role(), Role::Leader { .. })
+                && replica.in_sync_replicas().len() < wanted
+        })
+}
+
+/// The replica that leads here. It takes batches as soon as it is elected:
+/// order and repetitions are judged when they are applied, behind all that is in its log already.
+fn find_elected(
+    cluster: &Cluster,
+    topic: &Topic,
+    index: i32,
+) -> Result<Arc<Partition>, PartitionError> {
+    let partition = find_replica(cluster, topic, index)?;
+    match partition.role() {
+        Role::Leader { .. } => Ok(partition),
+        Role::Follower { .. } => Err(PartitionError::NotHere),
+    }
+}

@@ -1,0 +1,60 @@
+//! Forgetting what a group has done in its topics.
+//!
+//! The coordinator notes first what is to be forgotten, then the leaders of the partitions do it,
+//! and then it is off the coordinator's list. So a repeated call finishes what was begun.
+
+use super::Shares;
+use super::leaders;
+use crate::api_error::Refused;
+use crate::coordinator::group::share::remote::ask_here;
+use crate::coordinator::group::share::topics::TopicsAsked;
+use crate::peer_calls::{AskQueue, QueueAsked};
+use kafka_protocol::error::ResponseError;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use uuid::Uuid;
+
+/// Has `group` forget what it has done in `topics`, or in all that it uses: the outcome of each.
+/// Those that it does not use are left out.
+///
+/// # Errors
+/// `GROUP_ID_NOT_FOUND`, `NON_EMPTY_GROUP`, or that this broker is not the coordinator.
+pub async fn forget(
+    shares: &Arc<Shares>,
+    group: &str,
+    topics: Option<Vec<Uuid>>,
+) -> Result<BTreeMap<Uuid, Result<(), Refused>>, Refused> {
+    let topics = ask_here(&shares.groups, group, TopicsAsked::Forget(topics)).await?;
+    let image = shares.cluster.metadata.load_full();
+    let mut places = Vec::new();
+    let mut partitions = Vec::new();
+    for id in topics.keys() {
+        // One that is gone has taken all along.
+        let Some(topic) = image.topic_by_id(*id) else {
+            continue;
+        };
+        for partition in 0..topic.partitions.len() as i32 {
+            places.push(*id);
+            partitions.push(AskQueue {
+                topic: topic.name.clone(),
+                partition,
+                asked: Some(QueueAsked::Forget(())),
+            });
+        }
+    }
+    let told = leaders::ask(shares, group, partitions).await;
+    let mut outcomes: BTreeMap<_, _> = topics.into_keys().map(|id| (id, Ok(()))).collect();
+    for (id, told) in places.into_iter().zip(told) {
+        if let Err(refused) = told
+            && refused.error != ResponseError::UnknownTopicOrPartition
+        {
+            outcomes.insert(id, Err(refused));
+        }
+    }
+    let done = outcomes.iter().filter(|(_, outcome)| outcome.is_ok());
+    let done: Vec<Uuid> = done.map(|(id, _)| *id).collect();
+    if !done.is_empty() {
+        ask_here(&shares.groups, group, TopicsAsked::Forgotten(done)).await?;
+    }
+    Ok(outcomes)
+}

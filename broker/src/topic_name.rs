@@ -1,0 +1,38 @@
+//! Which topic names are valid, and which belong to internal topics.
+
+use crate::api_error::Refused;
+use kafka_protocol::error::ResponseError;
+
+/// Consumer groups and committed offsets.
+pub const CONSUMER_OFFSETS: &str = "__consumer_offsets";
+/// Transactions.
+pub const TRANSACTION_STATE: &str = "__transaction_state";
+
+/// Whether clients may neither write to the topic nor delete it.
+pub fn is_internal(name: &str) -> bool {
+    name == CONSUMER_OFFSETS || name == TRANSACTION_STATE
+}
+
+/// Kafka's rules for topic names (`Topic.validate`).
+pub fn check_topic_name(name: &str) -> Result<(), Refused> {
+    let reason = if name.is_empty() {
+        "the empty string is not allowed".to_owned()
+    } else if name == "." || name == ".." {
+        format!("'{name}' is not allowed")
+    } else if name.len() > 249 {
+        format!("the length of '{name}' is longer than the max allowed length 249")
+    } else if !name
+        .bytes()
+        .all(|b| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-'))
+    {
+        format!(
+            "'{name}' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'"
+        )
+    } else {
+        return Ok(());
+    };
+    Err(Refused::new(
+        ResponseError::InvalidTopicException,
+        format!("Topic name is invalid: {reason}"),
+    ))
+}

@@ -1,0 +1,202 @@
+//! Applies what is committed in a group, and tells who has proposed it.
+
+use super::copying::Copying;
+use super::events::Event;
+use super::state_machine::{Machine, Manifest, concerns_readers};
+use super::workers::Work;
+use crate::group::Group;
+use crate::ids::BrokerId;
+use crate::open_files;
+use crate::raft::types::{Command, Payload, RaftEntry};
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::time::Duration;
+use tidelog_storage::error::StorageError;
+use tidelog_storage::ids::Offset;
+use tidelog_storage::log::PartitionLog;
+
+/// Entries and bytes that are applied at a time.
+const ENTRIES_MAX: u64 = 512;
+const BYTES_MAX: usize = 8 << 20;
+/// How long a full disk is left alone.
+const DISK_RETRY: Duration = Duration::from_millis(200);
+
+/// What is to be applied.
+#[derive(Default)]
+pub struct Applying {
+    /// Everything before this.
+    until: u64,
+    /// A copy replaces what is here first.
+    copy: Option<(BrokerId, Manifest)>,
+    /// Somebody is at it, or will be.
+    is_busy: bool,
+    /// It waits for room on the disk.
+    is_full: bool,
+}
+
+enum Next {
+    Nothing,
+    Until(u64),
+    Copy(BrokerId, Manifest),
+}
+
+impl Group {
+    /// All before `end` is committed.
+    pub(crate) fn apply_to(self: &Arc<Self>, end: u64) {
+        let mut applying = self.applying.lock();
+        applying.until = end;
+        if !std::mem::replace(&mut applying.is_busy, true) {
+            self.context.workers.push(Work::Apply(Arc::downgrade(self)));
+        }
+    }
+
+    /// Has this replica get what `manifest` names, after what is being applied.
+    pub(crate) fn copy(self: &Arc<Self>, from: BrokerId, manifest: Manifest) {
+        let mut applying = self.applying.lock();
+        applying.copy = Some((from, manifest));
+        if !std::mem::replace(&mut applying.is_busy, true) {
+            self.context.workers.push(Work::Apply(Arc::downgrade(self)));
+        }
+    }
+
+    pub(crate) fn is_applying(&self) -> bool {
+        self.applying.lock().is_busy
+    }
+
+    /// Applies all that is to be applied, for whoever is busy with it.
+    pub(crate) fn apply(self: &Arc<Self>) {
+        let applied = catch_unwind(AssertUnwindSafe(|| self.apply_all()));
+        let reason = match applied {
+            Ok(Ok(())) => return,
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => "a defect".to_owned(),
+        };
+        self.end(&reason);
+        self.applying.lock().is_busy = false;
+    }
+
+    fn next_to_apply(&self) -> Next {
+        let mut applying = self.applying.lock();
+        let goes_on = !self.is_stopping() && !self.has_ended();
+        if let Some((from, manifest)) = applying.copy.take_if(|_| goes_on) {
+            return Next::Copy(from, manifest);
+        }
+        if goes_on && applying.until > self.machine.applied_end() {
+            return Next::Until(applying.until);
+        }
+        applying.is_busy = false;
+        Next::Nothing
+    }
+
+    fn apply_all(self: &Arc<Self>) -> io::Result<()> {
+        loop {
+            match self.next_to_apply() {
+                Next::Nothing => return Ok(()),
+                Next::Copy(from, manifest) => {
+                    let group = self.clone();
+                    let copied = async move { group.copy_now(from, manifest).await };
+                    self.context.workers.spawn(copied);
+                    return Ok(());
+                }
+                Next::Until(end) => {
+                    if !self.apply_some(end)? {
+                        return Ok(());
+                    }
+                }
+            }
+        }
+    }
+
+    /// False when it has to wait for the disk: a task goes on after that.
+    fn apply_some(self: &Arc<Self>, end: u64) -> io::Result<bool> {
+        let first = self.machine.applied_end();
+        let end = end.min(first + ENTRIES_MAX);
+        let Some(mut run) = self.log.read(first, end, BYTES_MAX) else {
+            let gone = || io::Error::other(format!("entry {first} is gone"));
+            return match self.log.is_closed() {
+                true => Err(crate::group::state_machine::stopped()),
+                false => Err(gone()),
+            };
+        };
+        // What a new start removes is known only when all before it is applied.
+        let before_start = run.iter().skip(1).take_while(|e| log_start_of(e).is_none());
+        run.truncate(1 + before_start.count());
+        if let Some(offset) = run.first().and_then(log_start_of)
+            && let Machine::Partition(log) = &self.machine.machine
+            && log.start_waits_for_disk(offset)
+        {
+            let prepared = self.clone().prepare_start(log.clone(), offset);
+            self.context.workers.spawn(prepared);
+            return Ok(false);
+        }
+        let Some(replies) = self.machine.apply_run(&run)? else {
+            self.wait_for_room();
+            return Ok(false);
+        };
+        if std::mem::take(&mut self.applying.lock().is_full) {
+            tracing::info!(group = self.id.0, "committed records are written again");
+        }
+        self.log.note_applied(self.machine.applied_index());
+        let run = &run[..replies.len()];
+        if run.iter().any(concerns_readers) {
+            self.machine.waiters.wake();
+        }
+        self.proposers.applied(run, replies);
+        Ok(true)
+    }
+
+    /// Goes on in a while. What is committed stays so.
+    fn wait_for_room(self: &Arc<Self>) {
+        if !std::mem::replace(&mut self.applying.lock().is_full, true) {
+            let why = match open_files::are_scarce() {
+                true => "too many open files: committed records wait for some to be closed",
+                false => "disk full: committed records wait for space",
+            };
+            tracing::warn!(group = self.id.0, "{why}");
+        }
+        let group = self.clone();
+        self.context.workers.spawn(async move {
+            let pause = async {
+                tokio::time::sleep(DISK_RETRY).await;
+                Ok(())
+            };
+            let _ = group.machine.unless_stopped(pause).await;
+            group.apply();
+        });
+    }
+
+    /// Waits for the disk where that holds up no other group, and goes on.
+    async fn prepare_start(self: Arc<Self>, log: Arc<PartitionLog>, offset: Offset) {
+        let host = &self.context.transport.host;
+        match host.disk_work(move || log.prepare_start(offset)).await {
+            Ok(Ok(())) => {}
+            Ok(Err(StorageError::DiskFull { .. })) => return self.wait_for_room(),
+            Ok(Err(error)) => self.end(&error.to_string()),
+            Err(error) => self.end(&error.to_string()),
+        }
+        self.apply();
+    }
+
+    async fn copy_now(self: Arc<Self>, from: BrokerId, manifest: Manifest) {
+        let copying = Copying {
+            group: self.id,
+            machine: self.machine.clone(),
+            log: self.log.clone(),
+            catch_up: self.context.catch_up.clone(),
+            host: self.context.transport.host.clone(),
+        };
+        match copying.run(from, &manifest).await {
+            Ok(()) => self.post(Event::Copied(Box::new(manifest))),
+            Err(error) => self.end(&error.to_string()),
+        }
+        self.apply();
+    }
+}
+
+fn log_start_of(entry: &RaftEntry) -> Option<Offset> {
+    match entry.payload {
+        Payload::Normal(Command::LogStart(offset)) => Some(offset),
+        _ => None,
+    }
+}

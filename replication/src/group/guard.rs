@@ -1,0 +1,288 @@
+//! Which Raft requests a replica may take part in, given what it may have forgotten.
+
+use super::survey::Bounds;
+use crate::raft::types::{LogId, log_id_from_proto};
+use parking_lot::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
+use tidelog_proto_peer::peer::{self as wire, message::Body};
+use tokio::time::Instant;
+
+/// How far a replica is on its way to being an ordinary member.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Phase {
+    /// Added to its group, and does not know its floor yet (`join.rs`). Takes part in nothing.
+    New,
+    /// Follows leaders from the floor's term on. Votes once its log has reached the floor.
+    Joining(LogId),
+    /// Has lost its votes and entries. Takes part in nothing.
+    Lost,
+    /// Follows leaders and votes for candidates within the bounds that the other replicas reported.
+    CatchingUp(Bounds),
+    /// An ordinary member.
+    Whole,
+}
+
+/// The part of a Raft request that decides whether it is admitted.
+#[derive(Debug, Clone, Copy)]
+pub enum Request {
+    /// Entries, a snapshot or a leadership transfer from the leader of `term`.
+    Leader { term: u64 },
+    /// A vote or pre-vote for `term`, by a candidate whose log ends with `last`.
+    Candidate { term: u64, last: Option<LogId> },
+}
+
+impl Phase {
+    /// A replica without a predecessor on its broker: it votes as soon as it has any entry.
+    pub const FIRST_JOIN: Phase = Phase::Joining(LogId { term: 0, index: 0 });
+
+    pub fn admits(self, request: Request) -> bool {
+        match (self, request) {
+            (Phase::Whole, _) => true,
+            (Phase::New | Phase::Lost, _) | (Phase::Joining(_), Request::Candidate { .. }) => false,
+            (Phase::Joining(floor), Request::Leader { term }) => term >= floor.term,
+            // This includes transfers. The transferee campaigns only with the leader's whole log,
+            // and a leader that is transferring confirms no barrier, which the rebuild waits for.
+            (Phase::CatchingUp(bounds), Request::Leader { term }) => term >= bounds.term,
+            (Phase::CatchingUp(bounds), Request::Candidate { term, last }) => {
+                bounds.allow(term, last)
+            }
+        }
+    }
+
+    /// Whether a replica in `term` whose log ends with `last` may campaign, which is a vote for itself.
+    pub fn may_campaign(self, term: u64, last: Option<LogId>) -> bool {
+        let term = term + 1;
+        self.admits(Request::Candidate { term, last })
+    }
+
+    /// The phase of a replica whose log ends with `last`.
+    pub fn with_log(self, last: Option<LogId>) -> Phase {
+        match self {
+            Phase::Joining(floor) if last >= Some(floor) => Phase::Whole,
+            phase => phase,
+        }
+    }
+
+    /// Whether the replica has lost its state and is not rebuilt yet.
+    pub fn is_lost(self) -> bool {
+        matches!(self, Phase::Lost | Phase::CatchingUp(_))
+    }
+
+    pub fn is_joining(self) -> bool {
+        matches!(self, Phase::New | Phase::Joining(_))
+    }
+
+    /// Whether the replica must ask the others for their state before it takes part.
+    pub fn needs_survey(self) -> bool {
+        matches!(self, Phase::New | Phase::Lost)
+    }
+}
+
+/// A replica's [`Phase`], and the restrictions of its broker.
+pub struct Guard {
+    phase: Mutex<Phase>,
+    /// The broker is about to remove the replica.
+    leaving: AtomicBool,
+    /// No vote before this time: a leader may hold a lease from an earlier process of this broker.
+    promised_until: Option<Instant>,
+}
+
+impl Guard {
+    pub fn new(phase: Phase) -> Guard {
+        Guard {
+            phase: Mutex::new(phase),
+            leaving: AtomicBool::new(false),
+            promised_until: None,
+        }
+    }
+
+    /// For a replica that may have followed a leader before this process started.
+    pub fn promised_until(self, until: Instant) -> Guard {
+        Guard {
+            promised_until: Some(until),
+            ..self
+        }
+    }
+
+    /// Whether a leader may still hold a lease from an earlier process.
+    pub fn keeps_promise(&self) -> bool {
+        self.promised_until
+            .is_some_and(|until| Instant::now() < until)
+    }
+
+    pub fn phase(&self) -> Phase {
+        *self.phase.lock()
+    }
+
+    pub(super) fn enter(&self, phase: Phase) {
+        *self.phase.lock() = phase;
+    }
+
+    /// Ends the joining phase if a log that ends with `last` has reached the floor.
+    pub fn log_reached(&self, last: Option<LogId>) {
+        let mut phase = self.phase.lock();
+        *phase = phase.with_log(last);
+    }
+
+    pub fn may_vote(&self) -> bool {
+        self.phase() == Phase::Whole && !self.is_leaving() && !self.keeps_promise()
+    }
+
+    /// Whether the replica may campaign with this term and log, even if it may not vote freely.
+    pub fn may_stand_again(&self, term: u64, last: Option<LogId>) -> bool {
+        self.phase().may_campaign(term, last) && !self.is_leaving() && !self.keeps_promise()
+    }
+
+    pub fn is_lost(&self) -> bool {
+        self.phase().is_lost()
+    }
+
+    pub fn is_joining(&self) -> bool {
+        self.phase().is_joining()
+    }
+
+    /// The group was formed without this replica.
+    pub fn join(&self) {
+        let mut phase = self.phase.lock();
+        if *phase == Phase::Whole {
+            *phase = Phase::FIRST_JOIN;
+        }
+    }
+
+    /// The replica refuses all requests until [`Guard::stay`].
+    pub fn leave(&self) {
+        self.leaving.store(true, Ordering::Release);
+    }
+
+    pub fn stay(&self) {
+        self.leaving.store(false, Ordering::Release);
+    }
+
+    fn is_leaving(&self) -> bool {
+        self.leaving.load(Ordering::Acquire)
+    }
+
+    /// Whether a Raft request may reach the group.
+    pub fn admits(&self, request: &Body) -> bool {
+        let term = |vote: &Option<wire::Vote>| vote.map_or(0, |vote| vote.term);
+        let from_leader = |vote| Request::Leader { term: term(vote) };
+        let request = match request {
+            Body::Append(append) => from_leader(&append.vote),
+            Body::Snapshot(snapshot) => from_leader(&snapshot.vote),
+            Body::TransferLeader(transfer) => from_leader(&transfer.from),
+            // A leader gives up its lease when it transfers leadership.
+            Body::Vote(vote) if !vote.leadership_transfer && self.keeps_promise() => return false,
+            Body::Vote(vote) => Request::Candidate {
+                term: term(&vote.vote),
+                last: vote.last.as_ref().map(log_id_from_proto),
+            },
+            _ => return self.phase() == Phase::Whole,
+        };
+        !self.is_leaving() && self.phase().admits(request)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::raft::types::log_id;
+    use std::time::Duration;
+
+    fn in_term(term: u64) -> Option<wire::Vote> {
+        Some(wire::Vote {
+            term,
+            ..Default::default()
+        })
+    }
+
+    fn append(term: u64) -> Body {
+        Body::Append(wire::AppendRequest {
+            vote: in_term(term),
+            ..Default::default()
+        })
+    }
+
+    fn transfer(term: u64) -> Body {
+        Body::TransferLeader(wire::TransferLeader {
+            from: in_term(term),
+            ..Default::default()
+        })
+    }
+
+    fn vote(term: u64, last: Option<(u64, u64)>) -> Body {
+        Body::Vote(wire::VoteRequest {
+            vote: in_term(term),
+            last: last.map(|(term, index)| wire::LogId { term, index }),
+            ..Default::default()
+        })
+    }
+
+    fn catching_up(longest: Option<Option<LogId>>) -> Guard {
+        Guard::new(Phase::CatchingUp(Bounds { term: 7, longest }))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_replica_honours_the_lease_of_an_earlier_process() {
+        let lease = Duration::from_millis(250);
+        let guard = Guard::new(Phase::Whole).promised_until(Instant::now() + lease);
+        let for_transferee = Body::Vote(wire::VoteRequest {
+            leadership_transfer: true,
+            ..Default::default()
+        });
+        assert!(!guard.admits(&vote(1, None)) && !guard.may_vote());
+        assert!(guard.admits(&for_transferee) && guard.admits(&append(1)));
+        tokio::time::advance(lease).await;
+        assert!(guard.admits(&vote(1, None)) && guard.may_vote());
+    }
+
+    #[test]
+    fn a_replica_that_is_new_lost_or_leaving_takes_part_in_nothing() {
+        let leaving = Guard::new(Phase::Whole);
+        leaving.leave();
+        for guard in [&Guard::new(Phase::New), &Guard::new(Phase::Lost), &leaving] {
+            let requests = [append(9), transfer(9), vote(9, Some((9, 99)))];
+            assert!(!requests.iter().any(|request| guard.admits(request)));
+            assert!(!guard.may_vote() && !guard.may_stand_again(9, Some(log_id(9, 99))));
+        }
+        leaving.stay();
+        assert!(leaving.admits(&append(1)) && leaving.may_vote());
+    }
+
+    #[test]
+    fn a_rebuilding_replica_follows_and_takes_over_from_leaders_of_the_known_term_on() {
+        let guard = catching_up(None);
+        assert!(!guard.admits(&append(6)) && !guard.admits(&transfer(6)));
+        assert!(guard.admits(&append(7)) && guard.admits(&append(8)));
+        assert!(guard.admits(&transfer(7)));
+        assert!(!guard.admits(&vote(9, Some((9, 999)))) && !guard.may_vote());
+    }
+
+    #[test]
+    fn a_rebuilding_replica_elects_only_a_log_as_long_as_the_longest() {
+        let guard = catching_up(Some(Some(log_id(4, 90))));
+        for (allowed, term, last) in [
+            (true, 8, Some((4, 90))),
+            (true, 9, Some((5, 1))),
+            (false, 7, Some((4, 90))),
+            (false, 8, Some((4, 89))),
+            (false, 8, Some((3, 100))),
+            (false, 8, None),
+        ] {
+            assert_eq!(guard.admits(&vote(term, last)), allowed, "{term} {last:?}");
+            let own = last.map(|(term, index)| log_id(term, index));
+            assert_eq!(guard.may_stand_again(term - 1, own), allowed);
+        }
+    }
+
+    #[test]
+    fn an_added_replica_votes_once_its_log_has_reached_the_floor() {
+        let guard = Guard::new(Phase::Joining(log_id(4, 90)));
+        assert!(!guard.admits(&append(3)) && guard.admits(&append(4)));
+        for last in [None, Some(log_id(4, 89)), Some(log_id(3, 100))] {
+            guard.log_reached(last);
+            assert!(!guard.admits(&vote(9, Some((9, 999)))) && !guard.may_vote());
+        }
+        guard.log_reached(Some(log_id(4, 90)));
+        assert!(guard.admits(&vote(5, Some((4, 90)))) && guard.may_vote());
+    }
+}

@@ -1,0 +1,33 @@
+//! Counts the bytes of Raft log entries in memory.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use tokio::sync::Notify;
+
+/// Bytes of entries that all groups of a broker may keep for followers that lag slightly.
+pub const TARGET_BYTES: u64 = 24 * 1024 * 1024;
+
+/// Bytes of the Raft log entries that all groups of a broker hold in memory.
+#[derive(Default)]
+pub struct LogBytes {
+    held: AtomicU64,
+    /// Woken when they become more than [`TARGET_BYTES`].
+    pub much: Notify,
+}
+
+impl LogBytes {
+    pub fn get(&self) -> u64 {
+        self.held.load(Ordering::Relaxed)
+    }
+
+    pub fn add(&self, bytes: usize) {
+        let bytes = bytes as u64;
+        let before = self.held.fetch_add(bytes, Ordering::Relaxed);
+        if before <= TARGET_BYTES && before + bytes > TARGET_BYTES {
+            self.much.notify_one();
+        }
+    }
+
+    pub fn sub(&self, bytes: usize) {
+        self.held.fetch_sub(bytes as u64, Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,566 @@
+//! One group's Raft log: entries in memory, made durable by the shared journal.
+//!
+//! The journal is only read at start-up. Entries stay here until the log keeper has them purged, once
+//! they are applied; a follower that needs older ones catches up from the partition log instead.
+//!
+//! Where much of a partition waits for the disk, its batches are written to the segment at once,
+//! and the journal gets references only (`GroupLog::write_ahead`): half the bytes for the disk to
+//! write.
+
+use super::log_bytes::LogBytes;
+use super::state_machine::leader_epoch;
+use crate::raft::Terms;
+use crate::raft::members::GroupMembership;
+use crate::raft::types::*;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use tidelog_storage::batch::UNCHECKED_BYTES;
+use tidelog_storage::ids::GroupId;
+use tidelog_storage::journal::{
+    Completion, Elsewhere, EntryReference, Journal, Record, RecoveredGroup,
+};
+use tidelog_storage::log::{AheadBatch, PartitionLog, Pending};
+
+/// Most entry bytes one message to a follower carries.
+pub const MESSAGE_BYTES_MAX: usize = 1024 * 1024;
+
+#[derive(Default)]
+struct Entries {
+    /// Contiguous by index; the first follows `purged`.
+    queue: VecDeque<RaftEntry>,
+    purged: Option<LogId>,
+    vote: Option<Vote>,
+    /// Stored with the vote; see `rebuild/join.rs`.
+    floor: Option<LogId>,
+    bytes: usize,
+    /// While a checkpoint runs, entries above this index must stay, whatever is purged.
+    pinned_after: Option<u64>,
+    /// Entries at the front of `queue` that are purged but that a checkpoint still needs.
+    purge_wanted: Option<LogId>,
+    /// Index up to which entries are applied, or a little less.
+    applied: u64,
+    /// Set when the group is removed: nothing is journaled any more.
+    closed: bool,
+    /// Where the batches are that were written ahead and are not applied yet, by index.
+    references: VecDeque<EntryReference>,
+}
+
+/// Entries whose batches were written to a segment.
+struct Referred {
+    /// To be synced before the journal refers to it.
+    file: Arc<dyn Elsewhere>,
+    /// Of each entry, where its batch is, if it was written.
+    references: Vec<Option<EntryReference>>,
+}
+
+/// When a broker writes batches ahead.
+#[derive(Debug, Default)]
+pub struct WriteAhead {
+    /// Whether all brokers that may be started here know references.
+    pub allowed: AtomicBool,
+    /// Least bytes of a partition that wait for the disk; 0 for never.
+    pub bytes_min: usize,
+}
+
+/// Shared by the group, what applies its entries, and the checkpointer.
+pub struct GroupLog {
+    group: GroupId,
+    journal: Journal,
+    entries: Mutex<Entries>,
+    /// Bytes held by all groups' logs of this broker.
+    total_bytes: Arc<LogBytes>,
+    /// What a partition's batches are applied to.
+    partition: Option<Arc<PartitionLog>>,
+    write_ahead: Arc<WriteAhead>,
+    /// Bytes of batches that are not durable yet.
+    waiting: Arc<AtomicUsize>,
+}
+
+impl Entries {
+    /// The last entry, though it may be purged.
+    fn last_log_id(&self) -> Option<LogId> {
+        self.queue.back().map(|e| e.log_id).or(self.purged)
+    }
+
+    /// The journal's form of `vote`.
+    fn vote_record(&self, vote: &Vote) -> Bytes {
+        with_floor(vote_to_bytes(vote), self.floor)
+    }
+
+    /// What the journal gets of an entry that it may have already.
+    fn record_of(&self, group: GroupId, entry: &RaftEntry) -> Record {
+        let index = entry.log_id.index;
+        let reference = self.references.binary_search_by_key(&index, |r| r.index);
+        let reference = reference.ok().map(|at| &self.references[at]);
+        match reference.filter(|r| r.term == entry.log_id.term) {
+            Some(reference) => Record::Reference {
+                group,
+                entry: reference.clone(),
+            },
+            None => Record::Entry {
+                group,
+                entry: entry_to_record(entry),
+            },
+        }
+    }
+}
+
+impl GroupLog {
+    /// A group's log as the journal gave it back, or an empty one. Batches of a `partition` may be
+    /// written ahead.
+    pub fn new(
+        group: GroupId,
+        journal: Journal,
+        total_bytes: Arc<LogBytes>,
+        recovered: Option<RecoveredGroup>,
+        partition: Option<Arc<PartitionLog>>,
+        write_ahead: Arc<WriteAhead>,
+    ) -> Result<Arc<GroupLog>, Malformed> {
+        let mut entries = Entries::default();
+        if let Some(recovered) = recovered {
+            entries.purged = recovered.applied.map(|(index, term)| log_id(term, index));
+            entries.applied = recovered.applied.map_or(0, |(index, _)| index);
+            entries.vote = recovered.vote.as_deref().map(vote_from_bytes).transpose()?;
+            entries.floor = recovered.vote.as_deref().and_then(floor_from_bytes);
+            for record in recovered.entries {
+                let entry = entry_from_parts(record.index, record.term, record.kind, record.body)?;
+                entries.bytes += entry_bytes(&entry);
+                entries.queue.push_back(entry);
+            }
+            total_bytes.add(entries.bytes);
+        }
+        Ok(Arc::new(GroupLog {
+            group,
+            journal,
+            entries: Mutex::new(entries),
+            total_bytes,
+            partition,
+            write_ahead,
+            waiting: Arc::default(),
+        }))
+    }
+
+    /// Bytes of entries in memory.
+    pub fn bytes(&self) -> usize {
+        self.entries.lock().bytes
+    }
+
+    /// Tells up to which index entries are applied.
+    pub fn note_applied(&self, index: u64) {
+        let mut entries = self.entries.lock();
+        entries.applied = index;
+        while entries
+            .references
+            .pop_front_if(|r| r.index <= index)
+            .is_some()
+        {}
+    }
+
+    /// Keeps every entry after `applied` in memory until [`GroupLog::checkpoint`] has run.
+    pub fn pin(&self, applied: Option<u64>) {
+        self.entries.lock().pinned_after = Some(applied.unwrap_or(0));
+    }
+
+    /// Journals the group's whole state: votes, `state` as of `applied`, and the entries after it.
+    /// Under the log's lock, so that the journal's order is the order of changes. False when
+    /// entries after `applied` are gone, as a snapshot has been installed meanwhile: take the
+    /// state again. It is not written before something else is, or [`GroupLog::sync`].
+    pub fn checkpoint(&self, applied: Option<LogId>, state: Bytes) -> bool {
+        let mut entries = self.entries.lock();
+        entries.pinned_after = None;
+        if entries.closed {
+            return true;
+        }
+        let applied_index = applied.map(|id| id.index);
+        let after = |e: &&RaftEntry| applied_index.is_none_or(|a| e.log_id.index > a);
+        let mut kept = entries.queue.iter().filter(after);
+        let mut next = applied_index.map_or(0, |a| a + 1);
+        let first_kept = kept
+            .clone()
+            .next()
+            .map(|e| e.log_id.index)
+            .or(entries.purged.map(|p| p.index + 1));
+        let gapless =
+            kept.all(|e| std::mem::replace(&mut next, e.log_id.index + 1) == e.log_id.index);
+        if !gapless || first_kept.is_some_and(|first| first > next) {
+            return false;
+        }
+        let mut records = vec![Record::Checkpoint {
+            group: self.group,
+            vote: entries.vote.map(|vote| entries.vote_record(&vote)),
+            applied: applied.as_ref().map(position),
+            state,
+        }];
+        records.extend(
+            entries
+                .queue
+                .iter()
+                .filter(after)
+                .map(|e| entries.record_of(self.group, e)),
+        );
+        let settled = self.partition.clone().zip(applied_index);
+        let settle = settled.map(|(partition, applied)| -> Completion {
+            Box::new(move || partition.settle(applied))
+        });
+        self.journal.submit_with_next(records, settle);
+        if let Some(upto) = entries.purge_wanted.take() {
+            self.drop_through(&mut entries, upto);
+        }
+        true
+    }
+
+    /// Blocks until everything journaled so far is durable; false when the journal was closed
+    /// before.
+    #[must_use]
+    pub fn sync(&self) -> bool {
+        self.journal.sync_barrier()
+    }
+
+    /// Whether the group is removed.
+    pub fn is_closed(&self) -> bool {
+        self.entries.lock().closed
+    }
+
+    /// Journals that the group is gone.
+    pub fn remove(&self) {
+        let mut entries = self.entries.lock();
+        entries.closed = true;
+        self.total_bytes.sub(entries.bytes);
+        entries.queue.clear();
+        entries.bytes = 0;
+        self.journal
+            .submit(vec![Record::Remove { group: self.group }], None);
+    }
+
+    /// The last entry, though it may be purged, and need not be synced yet.
+    pub fn last_log_id(&self) -> Option<LogId> {
+        self.entries.lock().last_log_id()
+    }
+
+    /// Whether it holds more than `bytes` of entries, one of them not above `applied`.
+    pub fn holds_applied(&self, bytes: usize, applied: u64) -> bool {
+        let entries = self.entries.lock();
+        let first = entries.queue.front();
+        entries.bytes > bytes && first.is_some_and(|entry| entry.log_id.index <= applied)
+    }
+
+    fn drop_through(&self, entries: &mut Entries, upto: LogId) {
+        let mut limit = upto.index;
+        let last = entries.queue.back().map_or(0, |e| e.log_id.index);
+        // Beyond the last entry a snapshot has replaced the log: what is left of it has no use.
+        if let Some(pinned) = entries.pinned_after
+            && limit > pinned
+            && limit <= last
+        {
+            limit = pinned;
+            entries.purge_wanted = Some(upto);
+        }
+        let mut freed = 0;
+        while entries
+            .queue
+            .front()
+            .is_some_and(|e| e.log_id.index <= limit)
+        {
+            if let Some(entry) = entries.queue.pop_front() {
+                freed += entry_bytes(&entry);
+            }
+        }
+        entries.bytes -= freed;
+        self.total_bytes.sub(freed);
+        if entries.queue.is_empty() {
+            entries.queue.shrink_to(16);
+        }
+    }
+
+    /// Writes the batches of `new` entries to the partition's segment, where much of it waits for
+    /// the disk.
+    fn write_ahead(&self, new: &[RaftEntry], new_bytes: usize) -> Option<Referred> {
+        let partition = self.partition.as_ref()?;
+        let bytes_min = self.write_ahead.bytes_min;
+        let waiting = self.waiting.load(Ordering::Relaxed) + new_bytes;
+        if new_bytes == 0 || bytes_min == 0 || waiting < bytes_min {
+            return None;
+        }
+        if !self.write_ahead.allowed.load(Ordering::Relaxed) || self.journal.is_crowded() {
+            return None;
+        }
+        let mut pending: Vec<Pending> = {
+            let entries = self.entries.lock();
+            let newest = entries.queue.iter().rev();
+            let unapplied = newest.take_while(|e| e.log_id.index > entries.applied);
+            let batches = unapplied.filter_map(|e| Pending::of(e.log_id.index, batch_of(e)?));
+            batches.collect()
+        };
+        pending.reverse();
+        let batches = new.iter().filter_map(|entry| {
+            Some(AheadBatch {
+                index: entry.log_id.index,
+                leader_epoch: leader_epoch(entry.log_id.term),
+                bytes: batch_of(entry)?.clone(),
+                // What else there is to others than the batch would be lost.
+                write: matches!(entry.payload, Payload::Normal(Command::Produce(_))),
+            })
+        });
+        let batches: Vec<AheadBatch> = batches.collect();
+        let written = partition.write_ahead(&pending, &batches)?;
+        let path = written.path().strip_prefix(self.journal.data_dir());
+        let segment: Arc<str> = path.ok()?.to_str()?.into();
+        let mut positions = batches.iter().zip(&written.positions).peekable();
+        let reference = |entry: &RaftEntry| {
+            let index = entry.log_id.index;
+            let (batch, position) = positions.next_if(|(batch, _)| batch.index == index)?;
+            let record = entry_to_record(entry);
+            Some(EntryReference {
+                index,
+                term: record.term,
+                kind: record.kind,
+                segment: segment.clone(),
+                position: (*position)?,
+                head: batch.bytes[..UNCHECKED_BYTES].try_into().ok()?,
+            })
+        };
+        Some(Referred {
+            references: new.iter().map(reference).collect(),
+            file: written.file,
+        })
+    }
+
+    /// The entries from `start` on and before `end`, as many as have `bytes_max` and at least one;
+    /// `None` where the first of them is gone, or the group is.
+    pub fn read(&self, start: u64, end: u64, bytes_max: usize) -> Option<Vec<RaftEntry>> {
+        let entries = self.entries.lock();
+        let first = entries.queue.front().map(|e| e.log_id.index);
+        let skipped = start.checked_sub(first?)?;
+        if entries.closed {
+            return None;
+        }
+        let mut bytes = 0;
+        let fits = |entry: &&RaftEntry| {
+            let is_first = bytes == 0;
+            bytes += entry_bytes(entry);
+            entry.log_id.index < end && (is_first || bytes <= bytes_max)
+        };
+        let wanted = entries.queue.iter().skip(skipped as usize);
+        Some(wanted.take_while(fits).cloned().collect())
+    }
+
+    /// Whether a vote is stored, and the floor that is stored with it.
+    pub fn floor(&self) -> (bool, Option<LogId>) {
+        let entries = self.entries.lock();
+        (entries.vote.is_some(), entries.floor)
+    }
+
+    /// Stores `floor` with every later vote.
+    pub fn set_floor(&self, floor: LogId) {
+        self.entries.lock().floor = Some(floor);
+    }
+
+    /// Journals a vote; `done` runs once it is durable.
+    pub fn save_vote(&self, vote: Vote, done: Completion) {
+        let mut entries = self.entries.lock();
+        if entries.closed {
+            return;
+        }
+        entries.vote = Some(vote);
+        let vote = entries.vote_record(&vote);
+        let group = self.group;
+        self.journal
+            .submit(vec![Record::Vote { group, vote }], Some(done));
+    }
+
+    /// Appends entries that follow the last one; `done` runs once they are durable.
+    pub fn append(&self, new: Vec<RaftEntry>, done: Completion) {
+        let new_bytes: usize = new.iter().map(batch_bytes).sum();
+        let referred = self.write_ahead(&new, new_bytes);
+        let referred = referred.map(|r| (r.file, r.references));
+        let (elsewhere, references) = referred.unzip();
+        let mut references = references.into_iter().flatten();
+        let mut entries = self.entries.lock();
+        if entries.closed {
+            return;
+        }
+        let mut records = Vec::with_capacity(new.len());
+        let mut added = 0;
+        for entry in new {
+            if let Some(last) = entries.queue.back() {
+                assert_eq!(
+                    last.log_id.index + 1,
+                    entry.log_id.index,
+                    "a Raft log has no gaps"
+                );
+            }
+            entries.references.extend(references.next().flatten());
+            records.push(entries.record_of(self.group, &entry));
+            added += entry_bytes(&entry);
+            entries.queue.push_back(entry);
+        }
+        entries.bytes += added;
+        self.total_bytes.add(added);
+        let done: Completion = match new_bytes {
+            0 => done,
+            _ => {
+                let waiting = self.waiting.clone();
+                waiting.fetch_add(new_bytes, Ordering::Relaxed);
+                Box::new(move || {
+                    waiting.fetch_sub(new_bytes, Ordering::Relaxed);
+                    done();
+                })
+            }
+        };
+        match elsewhere {
+            Some(elsewhere) => self.journal.submit_after(elsewhere, records, Some(done)),
+            None => self.journal.submit(records, Some(done)),
+        }
+    }
+
+    /// Removes the entries from `end` on.
+    pub fn truncate(&self, end: u64) {
+        let mut entries = self.entries.lock();
+        if entries.closed {
+            return;
+        }
+        let mut freed = 0;
+        while let Some(gone) = entries.queue.pop_back_if(|e| e.log_id.index >= end) {
+            freed += entry_bytes(&gone);
+        }
+        entries.bytes -= freed;
+        while entries.references.pop_back_if(|r| r.index >= end).is_some() {}
+        let after = end.checked_sub(1);
+        if let Some(partition) = &self.partition {
+            partition.truncate_ahead(after);
+        }
+        self.total_bytes.sub(freed);
+        // Order alone makes this durable in time: whatever is appended next lies behind it.
+        let group = self.group;
+        self.journal
+            .submit(vec![Record::Truncate { group, after }], None);
+    }
+
+    /// Forgets the entries up to `upto`, which are applied.
+    pub fn purge(&self, upto: LogId) {
+        let mut entries = self.entries.lock();
+        if entries.purged.is_none_or(|p| p < upto) {
+            entries.purged = Some(upto);
+        }
+        self.drop_through(&mut entries, upto);
+    }
+
+    /// Gives back memory that was needed before.
+    pub fn shrink(&self) {
+        let mut entries = self.entries.lock();
+        entries.queue.shrink_to_fit();
+        entries.references.shrink_to_fit();
+    }
+
+    /// What was found in the journal: the vote, the entries' terms, and the members that they name.
+    pub fn found(&self) -> (Option<Vote>, Terms, Vec<GroupMembership>) {
+        let entries = self.entries.lock();
+        let terms = Terms::new(entries.purged, entries.queue.iter().map(|e| e.log_id));
+        let named = entries.queue.iter().filter_map(|entry| {
+            Some(GroupMembership {
+                log_id: Some(entry.log_id),
+                members: entry.members()?.clone(),
+            })
+        });
+        (entries.vote, terms, named.collect())
+    }
+}
+
+fn batch_of(entry: &RaftEntry) -> Option<&Bytes> {
+    match &entry.payload {
+        Payload::Normal(command) => command.batch().map(|(batch, _)| batch),
+        _ => None,
+    }
+}
+
+fn batch_bytes(entry: &RaftEntry) -> usize {
+    batch_of(entry).map_or(0, Bytes::len)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tidelog_storage::journal::JournalConfig;
+
+    fn journal(dir: &std::path::Path) -> (Journal, Option<RecoveredGroup>) {
+        let config = JournalConfig {
+            dir: dir.to_owned(),
+            file_bytes: 1 << 20,
+            direct_io: false,
+            ..JournalConfig::default()
+        };
+        let (journal, mut recovered) = Journal::open(config).expect("a journal");
+        (journal, recovered.groups.remove(&GroupId(9)))
+    }
+
+    fn log_of(journal: &Journal, found: Option<RecoveredGroup>) -> Arc<GroupLog> {
+        let (journal, bytes) = (journal.clone(), Arc::default());
+        GroupLog::new(GroupId(9), journal, bytes, found, None, Arc::default()).expect("a log")
+    }
+
+    fn entry(index: u64) -> RaftEntry {
+        let payload = Payload::Normal(Command::LogStart(0));
+        RaftEntry {
+            log_id: log_id(1, index),
+            payload,
+        }
+    }
+
+    fn indices(log: &GroupLog, from: u64) -> Option<Vec<u64>> {
+        let read = log.read(from, 6, usize::MAX)?;
+        Some(read.iter().map(|e| e.log_id.index).collect())
+    }
+
+    #[test]
+    fn entries_are_read_until_they_are_purged() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let (opened, _) = journal(dir.path());
+        let log = log_of(&opened, None);
+        log.append((0..6).map(entry).collect(), Box::new(|| {}));
+        assert_eq!(indices(&log, 0), Some((0..6).collect()));
+        assert_eq!(log.read(0, 6, 1).map(|read| read.len()), Some(1));
+        log.note_applied(2);
+        log.purge(log_id(1, 2));
+        assert_eq!(indices(&log, 2), None);
+        assert_eq!(indices(&log, 3), Some(vec![3, 4, 5]));
+        assert_eq!(indices(&log, 6), Some(Vec::new()));
+        log.truncate(4);
+        assert_eq!(indices(&log, 3), Some(vec![3]));
+        log.remove();
+        assert_eq!(indices(&log, 3), None);
+        opened.close();
+    }
+
+    /// A crash while a copy is made in place of the log must find what was acknowledged before.
+    #[test]
+    fn entries_are_journaled_until_a_copy_replaces_them() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let (opened, _) = journal(dir.path());
+        let log = log_of(&opened, None);
+        log.append((0..6).map(entry).collect(), Box::new(|| {}));
+        log.note_applied(3);
+        assert!(log.checkpoint(Some(log_id(1, 3)), bytes::Bytes::from_static(b"old")));
+        assert!(log.sync());
+        opened.close();
+        let (opened, found) = journal(dir.path());
+        let found = found.expect("the group");
+        assert_eq!(found.applied, Some((3, 1)));
+        let kept: Vec<u64> = found.entries.iter().map(|e| e.index).collect();
+        assert_eq!(kept, [4, 5]);
+
+        let log = log_of(&opened, Some(found));
+        log.note_applied(20);
+        assert!(log.checkpoint(Some(log_id(1, 20)), bytes::Bytes::from_static(b"new")));
+        log.purge(log_id(1, 20));
+        // A state of before does not fit any more.
+        assert!(!log.checkpoint(Some(log_id(1, 3)), bytes::Bytes::from_static(b"old")));
+        assert!(log.sync());
+        opened.close();
+        let (_, found) = journal(dir.path());
+        let found = found.expect("the group");
+        assert_eq!((found.applied, found.entries.len()), (Some((20, 1)), 0));
+    }
+}

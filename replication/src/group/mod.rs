@@ -1,0 +1,465 @@
+//! One replica of one Raft group.
+
+pub mod apply;
+pub mod checkpoint;
+pub mod coming;
+pub mod copying;
+pub mod events;
+pub(crate) mod guard;
+pub(crate) mod in_sync_checks;
+pub mod later;
+pub mod leaders;
+pub mod lease;
+pub mod log_bytes;
+pub mod log_store;
+pub mod messages;
+pub mod proposers;
+pub mod state_machine;
+pub(crate) mod survey;
+pub mod usage;
+pub mod workers;
+
+use crate::catch_up::CatchUp;
+use crate::error::ProposeError;
+use crate::ids::BrokerId;
+use crate::raft::Raft;
+use crate::raft::members::Memberships;
+use crate::raft::types::*;
+use crate::transport::{ReplyTo, Transport};
+use crate::waiters::Waiters;
+use apply::Applying;
+use coming::Underway;
+use events::{Event, Inbox};
+use guard::Guard;
+use later::Later;
+use leaders::LeaderInfo;
+use leaders::LeaderTable;
+use log_store::GroupLog;
+use parking_lot::{Mutex, RwLock};
+use proposers::{Proposer, Proposers};
+use state_machine::{GroupMachine, Machine, leader_epoch};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+use tidelog_storage::ids::GroupId;
+use tokio::time::Instant;
+use usage::Use;
+use workers::Workers;
+
+/// Everything a group needs besides its own state.
+#[derive(Clone)]
+pub struct GroupContext {
+    pub broker: BrokerId,
+    pub transport: Arc<Transport>,
+    pub leaders: Arc<LeaderTable>,
+    pub catch_up: Arc<dyn CatchUp>,
+    pub propose_timeout: Duration,
+    pub workers: Arc<Workers>,
+    pub later: Arc<Later>,
+}
+
+/// The replicas a group is opened with.
+#[derive(Debug, Clone)]
+pub struct GroupReplicas {
+    /// In preference order.
+    pub replicas: Vec<BrokerId>,
+    /// The first voters, the same on all of them; empty on a replica that comes later.
+    pub founders: Vec<BrokerId>,
+}
+
+/// What changes with each event.
+pub struct State {
+    pub raft: Raft<ReplyTo>,
+    /// As far as what is committed is being applied.
+    pub committed: u64,
+    /// Followers that nobody reads from will be told of commits.
+    pub tells: bool,
+    pub used: Use,
+}
+
+pub struct Group {
+    pub id: GroupId,
+    pub log: Arc<GroupLog>,
+    pub machine: Arc<GroupMachine>,
+    pub(crate) inbox: Inbox,
+    pub(crate) state: Mutex<State>,
+    /// Who leads, as [`Told`].
+    told: AtomicU64,
+    pub(crate) proposers: Proposers,
+    pub(crate) applying: Mutex<Applying>,
+    /// Woken when another replica has answered.
+    pub(crate) answered: Waiters,
+    /// Replicas in preference order, as the metadata name them; while it moves, those that come
+    /// and those that go.
+    replicas: RwLock<Arc<[BrokerId]>>,
+    /// Its first voters, when this replica is one of them.
+    founders: Vec<BrokerId>,
+    /// What a replica that has lost its past may take part in.
+    pub guard: Guard,
+    pub(crate) context: GroupContext,
+    /// Where its log ended at the last look at a move.
+    round: Mutex<Option<(Instant, u64)>>,
+    /// Something went wrong that cannot be made up for: this replica takes no part any more.
+    ended: AtomicBool,
+}
+
+/// Who leads in which epoch, in one number.
+struct Told(u64);
+
+impl Told {
+    fn new(leader: Option<BrokerId>, epoch: i32) -> Told {
+        let leader = leader.map_or(0, |leader| leader.0 as u32 + 1);
+        Told(u64::from(epoch as u32) << 32 | u64::from(leader))
+    }
+
+    fn leader(&self) -> Option<BrokerId> {
+        let leader = (self.0 as u32).checked_sub(1)?;
+        Some(BrokerId(leader as i32))
+    }
+
+    fn epoch(&self) -> i32 {
+        (self.0 >> 32) as i32
+    }
+
+    fn info(&self) -> Option<LeaderInfo> {
+        let epoch = self.epoch();
+        Some(LeaderInfo {
+            leader: self.leader()?,
+            epoch,
+        })
+    }
+}
+
+impl Group {
+    pub fn new(
+        id: GroupId,
+        log: Arc<GroupLog>,
+        machine: Arc<GroupMachine>,
+        members: GroupReplicas,
+        guard: Guard,
+        context: GroupContext,
+    ) -> Arc<Group> {
+        let (vote, terms, in_log) = log.found();
+        let mut memberships = Memberships::new(machine.membership());
+        in_log
+            .into_iter()
+            .for_each(|membership| memberships.push(membership));
+        let applied = machine.applied_end();
+        let raft = Raft::new(context.broker, vote, terms, applied, memberships);
+        let told = Told::new(raft.leader(), leader_epoch(raft.term()));
+        if let Some(leader) = told.info() {
+            context.leaders.remembered(id, leader);
+            if let Machine::Partition(log) = &machine.machine {
+                log.set_leads(false);
+            }
+        }
+        Arc::new(Group {
+            id,
+            log,
+            machine,
+            inbox: Inbox::default(),
+            told: AtomicU64::new(told.0),
+            state: Mutex::new(State {
+                raft,
+                committed: applied,
+                tells: false,
+                used: Use::Last(Instant::now()),
+            }),
+            proposers: Proposers::default(),
+            applying: Mutex::default(),
+            answered: Waiters::default(),
+            replicas: RwLock::new(members.replicas.into()),
+            founders: members.founders,
+            guard,
+            context,
+            round: Mutex::default(),
+            ended: AtomicBool::new(false),
+        })
+    }
+
+    /// Looks at the Raft core.
+    pub(crate) fn look<T>(&self, look: impl FnOnce(&Raft<ReplyTo>) -> T) -> T {
+        look(&self.state.lock().raft)
+    }
+
+    /// Tells the leader table and waiting requests who leads, if that is news.
+    pub(crate) fn tell_leader(&self, leader: Option<BrokerId>, term: u64) {
+        let now = Told::new(leader, leader_epoch(term));
+        let before = Told(self.told.load(Ordering::Acquire));
+        if now.0 == before.0 {
+            return;
+        }
+        self.told.store(now.0, Ordering::Release);
+        let (now, before) = (now.info(), before.info());
+        if now == before {
+            return;
+        }
+        self.context.leaders.observed(self.id, now);
+        if let (Machine::Partition(log), Some(now)) = (&self.machine.machine, now) {
+            log.set_leads(now.leader == self.context.broker);
+        }
+        self.machine.waiters.wake();
+    }
+
+    /// Replicas in preference order, as the metadata name them.
+    pub fn replicas(&self) -> Arc<[BrokerId]> {
+        self.replicas.read().clone()
+    }
+
+    pub(crate) fn set_replicas(&self, replicas: &[BrokerId]) {
+        if self.replicas()[..] != *replicas {
+            *self.replicas.write() = replicas.into();
+            self.context.leaders.in_sync_checks.add(self.id);
+        }
+    }
+
+    /// Begins a round in which replicas that come catch up; where the log ended when the last one
+    /// began, unless that is long ago.
+    pub(crate) fn begin_round(&self) -> Option<u64> {
+        const ROUND_MAX: Duration = Duration::from_secs(5);
+        let last = self
+            .round
+            .lock()
+            .replace((Instant::now(), self.last_index()));
+        last.filter(|(begun, _)| begun.elapsed() < ROUND_MAX)
+            .map(|(_, end)| end)
+    }
+
+    /// Its first voters, none on a replica that came later, in the order of preference that the
+    /// metadata have now: whoever opened its replica before that was changed must agree with
+    /// the others on who is first.
+    pub fn founders_by_preference(&self) -> Vec<BrokerId> {
+        let replicas = self.replicas();
+        let mut founders = self.founders.clone();
+        founders.sort_by_key(|founder| replicas.iter().position(|r| r == founder));
+        founders
+    }
+
+    /// The broker that forms the group; `None` on a replica that came later.
+    pub fn first_founder(&self) -> Option<BrokerId> {
+        self.founders.first().copied()
+    }
+
+    /// Whether this replica may vote. One that was added to the group may once its log has reached
+    /// its floor.
+    pub fn may_vote(&self) -> bool {
+        if self.guard.is_joining() {
+            self.guard.log_reached(self.last_log_id());
+        }
+        self.guard.may_vote()
+    }
+
+    /// Whether this replica may stand for election.
+    pub fn may_stand(&self) -> bool {
+        self.may_vote() || self.guard.may_stand_again(self.term(), self.last_log_id())
+    }
+
+    /// Makes the founders the group's first voters. Does nothing on a replica that came later or has
+    /// lost its past, or where it was done before, here or by another one.
+    pub fn form(self: &Arc<Self>) {
+        if self.founders.is_empty() || self.guard.is_lost() {
+            return;
+        }
+        self.have(|raft, hands| {
+            let founders = &hands.group.clone().founders;
+            raft.form(founders, hands);
+        });
+    }
+
+    /// Stands for election, if the others would vote for this replica.
+    pub fn stand(self: &Arc<Self>) {
+        self.have(|raft, hands| raft.ask_around(hands.now, hands));
+    }
+
+    /// `(leader, epoch)` as this replica knows them.
+    pub fn leader(&self) -> (Option<BrokerId>, i32) {
+        let told = Told(self.told.load(Ordering::Acquire));
+        (told.leader().filter(|_| !self.has_ended()), told.epoch())
+    }
+
+    pub fn is_leader(&self) -> bool {
+        self.leader().0 == Some(self.context.broker)
+    }
+
+    /// Leads, and has applied everything committed in earlier terms.
+    pub fn is_ready_leader(&self) -> bool {
+        let (leader, epoch) = self.leader();
+        leader == Some(self.context.broker) && leader_epoch(self.machine.applied_term()) >= epoch
+    }
+
+    /// Follows a leader that lives, and has applied all that it missed.
+    pub fn is_abreast(&self) -> bool {
+        let is_alive = |leader| self.context.transport.is_alive(leader);
+        let applied = self.machine.applied_end();
+        self.leader().0.is_some_and(is_alive) && self.look(|raft| raft.is_abreast(applied))
+    }
+
+    /// Queues a command; the order of calls is the order in the log.
+    pub fn propose(
+        self: &Arc<Self>,
+        command: Command,
+    ) -> impl Future<Output = Result<Reply, ProposeError>> + Send + use<> {
+        self.propose_counted(command, None)
+    }
+
+    /// The same for one that is counted as long as it is under way.
+    pub fn propose_counted(
+        self: &Arc<Self>,
+        command: Command,
+        underway: Option<Underway>,
+    ) -> impl Future<Output = Result<Reply, ProposeError>> + Send + use<> {
+        let limit = self.context.propose_timeout;
+        let (proposer, written) = Proposer::new(underway);
+        self.post(Event::Propose(command, proposer));
+        async move {
+            match tokio::time::timeout(limit, written).await {
+                Ok(Ok(Ok(reply))) => Ok(reply),
+                Ok(Ok(Err(leader))) => Err(ProposeError::NotLeader { leader }),
+                Ok(Err(_)) => Err(ProposeError::OutcomeUnknown),
+                Err(_) => Err(ProposeError::Timeout),
+            }
+        }
+    }
+
+    /// Hands leadership to `to`.
+    pub fn transfer_leader(self: &Arc<Self>, to: BrokerId) {
+        self.have(move |raft, hands| raft.hand_over(to, hands));
+    }
+
+    /// Index up to which each member is known to have the log, on the leader.
+    pub fn matched(&self) -> Option<BTreeMap<BrokerId, u64>> {
+        self.look(|raft| {
+            let own = (self.context.broker, raft.reaches()?);
+            let others = raft.followers().iter().map(|f| (f.id, f.matched));
+            let index = |(id, end): (BrokerId, u64)| (id, end.saturating_sub(1));
+            Some(others.chain([own]).map(index).collect())
+        })
+    }
+
+    /// Index of the last log entry here.
+    pub fn last_index(&self) -> u64 {
+        self.log_end().saturating_sub(1)
+    }
+
+    /// The last log entry here, purged or not, synced or not.
+    pub fn last_log_id(&self) -> Option<LogId> {
+        self.look(Raft::last)
+    }
+
+    /// One past the index of the last log entry here.
+    pub fn log_end(&self) -> u64 {
+        self.look(Raft::end)
+    }
+
+    /// One past the last index that is committed, as far as is known here.
+    pub fn committed_end(&self) -> u64 {
+        self.look(Raft::committed)
+    }
+
+    /// Greatest term this replica has voted in or heard of.
+    pub fn term(&self) -> u64 {
+        self.look(Raft::term)
+    }
+
+    /// Whether this replica has a log, or has voted.
+    pub fn has_begun(&self) -> bool {
+        self.look(|raft| raft.end() > 0 || raft.term() > 0)
+    }
+
+    /// Whether the group has no voters yet: there is nothing to elect.
+    pub fn is_unformed(&self) -> bool {
+        self.leader().0.is_none() && self.log_end() == 0 && !self.has_voters()
+    }
+
+    /// Whether the group has been initialised, here or by another replica.
+    pub fn has_voters(&self) -> bool {
+        self.look(|raft| !raft.members().configs.is_empty())
+    }
+
+    /// Votes for one that is never heard of again.
+    #[cfg(debug_assertions)]
+    pub(crate) fn vote_for(self: &Arc<Self>, broker: BrokerId) {
+        let vote = Vote {
+            term: 1,
+            node: broker,
+            committed: false,
+        };
+        let ballot = crate::raft::Ballot {
+            vote,
+            last: None,
+            as_heir: false,
+            as_question: false,
+        };
+        self.post(Event::Vote(ballot, ReplyTo::nobody()));
+    }
+
+    /// Hears from a leader that asks where its log ends, and is never heard of again.
+    #[cfg(debug_assertions)]
+    pub(crate) fn hear_from(self: &Arc<Self>, leader: BrokerId) {
+        let append = crate::raft::Append {
+            vote: Vote {
+                term: 1,
+                node: leader,
+                committed: true,
+            },
+            prev: Some(log_id(0, 0)),
+            commit: None,
+            entries: Vec::new(),
+        };
+        self.post(Event::Append(append, ReplyTo::nobody()));
+    }
+
+    pub fn is_stopping(&self) -> bool {
+        self.machine.is_stopping()
+    }
+
+    pub(crate) fn has_ended(&self) -> bool {
+        self.ended.load(Ordering::Acquire)
+    }
+
+    /// Ends this replica for a reason that cannot be made up for. The broker goes on with its other
+    /// groups, and the other replicas with this one.
+    pub(crate) fn end(&self, reason: &str) {
+        if self.is_stopping() || self.ended.swap(true, Ordering::AcqRel) {
+            return;
+        }
+        tracing::error!(
+            group = self.id.0,
+            "this replica has ended ({reason}); it takes no part until the broker is started again"
+        );
+        self.proposers.end();
+        self.context.leaders.resigned(self.id);
+        self.machine.waiters.wake();
+    }
+
+    /// Forgets entries that are applied, but for those that a living follower has not been sent, with
+    /// `keep_unsent`.
+    pub(crate) fn purge(&self, keep_unsent: bool) {
+        let Some(applied) = self.machine.applied_log_id() else {
+            return;
+        };
+        let mut state = self.state.lock();
+        let sent = if keep_unsent {
+            state.raft.sent_to_all()
+        } else {
+            u64::MAX
+        };
+        let end = sent.min(applied.index + 1);
+        if let Some(upto) = state.raft.entry_before(end) {
+            self.log.purge(upto);
+            state.raft.forget_before(upto.index);
+        }
+    }
+
+    /// Ends the replica's part. When this returns, nothing is applied any more.
+    pub async fn stop(&self) {
+        const LOOK_AGAIN: Duration = Duration::from_millis(2);
+        self.machine.stop();
+        while self.is_applying() {
+            tokio::time::sleep(LOOK_AGAIN).await;
+        }
+        self.proposers.end();
+        self.machine.waiters.wake();
+    }
+}

@@ -1,0 +1,404 @@
+//! Applies committed entries: to a partition log, or to the metadata.
+
+use super::log_store::GroupLog;
+use crate::config::MetadataMachine;
+use crate::raft::members::GroupMembership;
+use crate::raft::types::*;
+use crate::waiters::Waiters;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use prost::Message as _;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use tidelog_proto_peer::peer;
+use tidelog_storage::error::StorageError;
+use tidelog_storage::log::{AppendBatch, AppendOutcome, PartitionLog, ShareChange};
+use tokio::sync::Notify;
+
+const GROUP_STATE_VERSION: u32 = 1;
+/// What a leader offers in place of its log: for a partition everything but the batches, which the
+/// receiver reads from the replicas; for the metadata group all of it.
+#[derive(Debug, Clone)]
+pub struct Manifest {
+    pub last: LogId,
+    pub membership: GroupMembership,
+    pub bytes: Bytes,
+}
+
+/// What entries are applied to.
+pub enum Machine {
+    Partition(Arc<PartitionLog>),
+    Metadata(Mutex<Box<dyn MetadataMachine>>),
+}
+
+struct Applied {
+    last: Option<LogId>,
+    membership: GroupMembership,
+}
+
+/// A group's applied state, shared by the state machine, the checkpointer and readers.
+pub struct GroupMachine {
+    pub machine: Machine,
+    applied: Mutex<Applied>,
+    applied_index: AtomicU64,
+    /// Term of the last applied entry: a leader of that term has applied all earlier terms.
+    applied_term: AtomicU64,
+    pub waiters: Waiters,
+    /// Held while a checkpoint is under way: the journal's threads, the cleaners and the end of a
+    /// copy may all want one, and they write the same files.
+    checkpointing: Mutex<()>,
+    stopping: AtomicBool,
+    stopped: Notify,
+}
+
+impl GroupMachine {
+    /// `state` and `applied` come from the last journal checkpoint.
+    pub fn new(
+        machine: Machine,
+        applied: Option<LogId>,
+        membership: GroupMembership,
+    ) -> Arc<GroupMachine> {
+        Arc::new(GroupMachine {
+            machine,
+            applied_index: AtomicU64::new(applied.map_or(0, |id| id.index)),
+            applied_term: AtomicU64::new(0),
+            applied: Mutex::new(Applied {
+                last: applied,
+                membership,
+            }),
+            waiters: Waiters::default(),
+            checkpointing: Mutex::new(()),
+            stopping: AtomicBool::new(false),
+            stopped: Notify::new(),
+        })
+    }
+
+    /// The log of a partition.
+    pub fn log(&self) -> Option<&PartitionLog> {
+        match &self.machine {
+            Machine::Partition(log) => Some(log),
+            Machine::Metadata(_) => None,
+        }
+    }
+
+    pub fn applied_index(&self) -> u64 {
+        self.applied_index.load(Ordering::Acquire)
+    }
+
+    pub fn applied_log_id(&self) -> Option<LogId> {
+        self.applied.lock().last
+    }
+
+    /// Who takes part, as far as is applied.
+    pub fn membership(&self) -> GroupMembership {
+        self.applied.lock().membership.clone()
+    }
+
+    pub fn applied_term(&self) -> u64 {
+        self.applied_term.load(Ordering::Acquire)
+    }
+
+    /// One past the last entry that is applied.
+    pub fn applied_end(&self) -> u64 {
+        end_of(self.applied_log_id())
+    }
+
+    /// From now on nothing here waits: neither for room on a full disk nor for a copy to be whole.
+    pub fn stop(&self) {
+        self.stopping.store(true, Ordering::SeqCst);
+        self.stopped.notify_waiters();
+    }
+
+    pub fn is_stopping(&self) -> bool {
+        self.stopping.load(Ordering::SeqCst)
+    }
+
+    /// Does `work`, unless the group is stopped before it ends.
+    pub(crate) async fn unless_stopped<T>(
+        &self,
+        work: impl Future<Output = io::Result<T>>,
+    ) -> io::Result<T> {
+        // It hears of a stop from here on.
+        let is_stopped = self.stopped.notified();
+        if self.is_stopping() {
+            return Err(stopped());
+        }
+        tokio::select! {
+            biased;
+            () = is_stopped => Err(stopped()),
+            done = work => done,
+        }
+    }
+
+    /// Makes what is applied durable and journals it as the group's checkpoint. Blocks on the disk.
+    pub fn checkpoint(&self, log: &GroupLog) -> Result<(), StorageError> {
+        let _alone = self.checkpointing.lock();
+        if let Machine::Partition(partition) = &self.machine {
+            partition.tidy()?;
+        }
+        loop {
+            let (applied, membership, ticket) = {
+                let applied = self.applied.lock();
+                let ticket = match &self.machine {
+                    Machine::Partition(partition) => Ok(partition.begin_flush()?),
+                    Machine::Metadata(machine) => Err(machine.lock().snapshot()),
+                };
+                log.pin(applied.last.map(|id| id.index));
+                (applied.last, applied.membership.clone(), ticket)
+            };
+            let machine = match ticket {
+                Ok(ticket) => Bytes::from(ticket.finish()?),
+                Err(metadata) => metadata,
+            };
+            let state = peer::GroupState {
+                version: GROUP_STATE_VERSION,
+                membership: Some(stored_membership_to_proto(&membership)),
+                machine,
+            };
+            if log.checkpoint(applied, Bytes::from(state.encode_to_vec())) {
+                return Ok(());
+            }
+        }
+    }
+
+    /// What is applied here, to be offered to a replica that lacks entries which are purged; `None`
+    /// before anything is.
+    pub fn manifest(&self) -> Option<Manifest> {
+        let applied = self.applied.lock();
+        let bytes = match &self.machine {
+            Machine::Partition(log) => Bytes::from(log.manifest()),
+            Machine::Metadata(machine) => machine.lock().snapshot(),
+        };
+        Some(Manifest {
+            last: applied.last?,
+            membership: applied.membership.clone(),
+            bytes,
+        })
+    }
+
+    /// All that a manifest names is here.
+    pub(crate) fn set_applied(&self, manifest: &Manifest) {
+        {
+            let mut applied = self.applied.lock();
+            applied.last = Some(manifest.last);
+            applied.membership = manifest.membership.clone();
+            if let Machine::Partition(log) = &self.machine {
+                log.end_catch_up();
+            }
+        }
+        let (index, term) = position(&manifest.last);
+        self.applied_index.store(index, Ordering::Release);
+        self.applied_term.store(term, Ordering::Release);
+    }
+
+    /// Applies a run of entries; returns the replies in order, or `None` when the disk is full and
+    /// the same call has to be made again.
+    pub(crate) fn apply_run(&self, run: &[RaftEntry]) -> io::Result<Option<Vec<Reply>>> {
+        let mut applied = self.applied.lock();
+        let mut replies = Vec::with_capacity(run.len());
+        let mut next = 0;
+        while next < run.len() {
+            let entry = &run[next];
+            let reply = match &entry.payload {
+                Payload::Normal(
+                    Command::Produce(_)
+                    | Command::ProduceFenced(_)
+                    | Command::ProduceVerified { .. }
+                    | Command::Marker { .. },
+                ) => {
+                    let count = produce_run(&run[next..]);
+                    let Some(more) = self.append(&run[next..next + count])? else {
+                        if next == 0 {
+                            return Ok(None);
+                        }
+                        // What came before is applied; only the rest is tried again.
+                        break;
+                    };
+                    let applied_now = more.len();
+                    replies.extend(more);
+                    next += applied_now;
+                    self.advance(&mut applied, &run[next - 1]);
+                    if applied_now < count {
+                        break;
+                    }
+                    continue;
+                }
+                Payload::Normal(Command::LogStart(offset)) => self.log_start(*offset)?,
+                Payload::Normal(Command::ExpireProducers(expiry)) => {
+                    if let Machine::Partition(log) = &self.machine {
+                        log.expire_producers(expiry);
+                    }
+                    Reply::None
+                }
+                Payload::Normal(Command::Share(change)) => {
+                    self.apply_share(entry.log_id.index, change)?
+                }
+                Payload::Normal(Command::Metadata { command, versioned }) => {
+                    self.apply_metadata(entry.log_id.index, command, *versioned)?
+                }
+                Payload::Blank => Reply::None,
+                Payload::Membership(members) => {
+                    applied.membership = GroupMembership {
+                        log_id: Some(entry.log_id),
+                        members: members.clone(),
+                    };
+                    Reply::None
+                }
+            };
+            replies.push(reply);
+            next += 1;
+            if let Machine::Partition(_) = self.machine {
+                self.advance(&mut applied, entry);
+            }
+        }
+        // Who waits for an index looks at the metadata once it is reached.
+        if let (Machine::Metadata(machine), Some(last)) = (&self.machine, run.last()) {
+            if replies.iter().any(|r| matches!(r, Reply::Metadata { .. })) {
+                machine.lock().publish();
+            }
+            self.advance(&mut applied, last);
+        }
+        Ok(Some(replies))
+    }
+
+    fn advance(&self, applied: &mut Applied, entry: &RaftEntry) {
+        applied.last = Some(entry.log_id);
+        self.applied_index
+            .store(entry.log_id.index, Ordering::Release);
+        self.applied_term
+            .store(entry.log_id.term, Ordering::Release);
+    }
+
+    fn apply_share(&self, index: u64, change: &[u8]) -> io::Result<Reply> {
+        let Machine::Partition(log) = &self.machine else {
+            return Ok(Reply::None);
+        };
+        let change = ShareChange::from_bytes(change).map_err(io::Error::other)?;
+        Ok(Reply::Shared(log.apply_share(index, &change)))
+    }
+
+    fn apply_metadata(&self, index: u64, command: &[u8], versioned: bool) -> io::Result<Reply> {
+        let Machine::Metadata(machine) = &self.machine else {
+            return Ok(Reply::None);
+        };
+        let reply = machine.lock().apply(index, command, versioned);
+        let reply = reply.map_err(io::Error::other)?;
+        Ok(Reply::Metadata { index, reply })
+    }
+
+    fn append(&self, run: &[RaftEntry]) -> io::Result<Option<Vec<Reply>>> {
+        let Machine::Partition(log) = &self.machine else {
+            return Ok(Some(vec![Reply::None; run.len()]));
+        };
+        let batches: Vec<AppendBatch> = run
+            .iter()
+            .filter_map(|entry| match &entry.payload {
+                Payload::Normal(command) => {
+                    let (bytes, origin) = command.batch()?;
+                    Some(AppendBatch {
+                        bytes: bytes.clone(),
+                        index: entry.log_id.index,
+                        leader_epoch: leader_epoch(entry.log_id.term),
+                        origin,
+                    })
+                }
+                _ => None,
+            })
+            .collect();
+        let outcomes = match log.append(&batches) {
+            Ok(outcomes) => outcomes,
+            Err(StorageError::DiskFull { .. }) => return Ok(None),
+            Err(error) => return Err(io::Error::other(error)),
+        };
+        let log_start_offset = log.log_start_offset();
+        Ok(Some(
+            outcomes
+                .into_iter()
+                .map(|outcome| match outcome {
+                    AppendOutcome::Appended { base_offset, .. }
+                    | AppendOutcome::Duplicate { base_offset, .. } => Reply::Appended {
+                        base_offset,
+                        log_start_offset,
+                    },
+                    AppendOutcome::Rejected(rejection) => Reply::Rejected(rejection),
+                    AppendOutcome::Fenced => Reply::Fenced,
+                })
+                .collect(),
+        ))
+    }
+
+    fn log_start(&self, offset: i64) -> io::Result<Reply> {
+        let Machine::Partition(log) = &self.machine else {
+            return Ok(Reply::None);
+        };
+        // Never past the high watermark: the command was checked when proposed, and the end of the
+        // log can only have grown since.
+        let offset = offset.min(log.log_end_offset());
+        if offset > log.log_start_offset() {
+            log.set_log_start_offset(offset).map_err(io::Error::other)?;
+        }
+        Ok(Reply::Appended {
+            base_offset: -1,
+            log_start_offset: log.log_start_offset(),
+        })
+    }
+}
+
+/// What work ends with whose group is stopped.
+pub fn stopped() -> io::Error {
+    io::Error::other("the replica is stopped")
+}
+
+/// Raft terms count elections: 2³¹ of them are out of reach.
+pub fn leader_epoch(term: u64) -> i32 {
+    i32::try_from(term).unwrap_or(i32::MAX)
+}
+
+fn produce_run(entries: &[RaftEntry]) -> usize {
+    entries
+        .iter()
+        .take_while(|e| matches!(&e.payload, Payload::Normal(c) if c.batch().is_some()))
+        .count()
+}
+
+/// Whether who waits for records or for the log's ends has to look again.
+pub(crate) fn concerns_readers(entry: &RaftEntry) -> bool {
+    !matches!(entry.payload, Payload::Normal(Command::Share(_)))
+}
+
+/// State decoded from a journal checkpoint: membership and the machine's own bytes.
+pub fn decode_group_state(bytes: &[u8]) -> Result<(GroupMembership, Bytes), Malformed> {
+    let state =
+        peer::GroupState::decode(bytes).map_err(|e| Malformed(format!("checkpoint: {e}")))?;
+    if state.version != GROUP_STATE_VERSION {
+        return Err(Malformed(format!(
+            "checkpoint version {} is not known to this build: start the broker with the build that wrote it",
+            state.version
+        )));
+    }
+    Ok((
+        stored_membership_from_proto(state.membership.as_ref()),
+        state.machine,
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_checkpoint_of_an_unknown_version_is_refused() {
+        let mut state = peer::GroupState {
+            version: GROUP_STATE_VERSION,
+            membership: None,
+            machine: Bytes::from_static(b"machine"),
+        };
+        let (_, machine) = decode_group_state(&state.encode_to_vec()).expect("own state");
+        assert_eq!(machine, state.machine);
+        state.version += 1;
+        let refused = decode_group_state(&state.encode_to_vec());
+        let message = refused.expect_err("not known").to_string();
+        assert!(message.contains("version 2 is not known"), "{message}");
+    }
+}

@@ -1,0 +1,386 @@
+//! What a replica without state concludes from the state of the others.
+
+use super::guard::Phase;
+use crate::ids::BrokerId;
+use crate::raft::Raft;
+use crate::raft::members::GroupMembership;
+use crate::raft::types::*;
+use std::collections::{BTreeMap, BTreeSet};
+use tidelog_proto_peer::peer as wire;
+
+/// One replica's response to `RebuildState`.
+#[derive(Debug, Clone, Default, Hash)]
+pub struct ReplicaState {
+    /// The greatest term that it has voted in or seen.
+    pub term: u64,
+    /// The last entry of its log. The outer `None` is from builds that do not report it.
+    pub last: Option<Option<LogId>>,
+    /// It has never been part of a formed group.
+    pub is_empty: bool,
+    /// It is not a voter.
+    pub is_learner: bool,
+    /// It is being rebuilt itself.
+    pub is_lost: bool,
+    /// It leads in `term`, and has committed an entry of that term.
+    pub is_established_leader: bool,
+    /// The latest membership that it knows to be committed; `None` from builds that do not report it.
+    pub committed: Option<GroupMembership>,
+    /// The membership after that one in its log.
+    pub pending: Option<GroupMembership>,
+}
+
+impl ReplicaState {
+    /// The state of the replica on broker `me`, whose last applied entry is of `applied_term`.
+    pub fn of<A>(raft: &Raft<A>, me: BrokerId, phase: Phase, applied_term: u64) -> ReplicaState {
+        let (committed, pending) = raft.committed_and_pending_members();
+        let is_formed = !raft.members().configs.is_empty();
+        ReplicaState {
+            term: raft.term(),
+            last: Some(raft.last()),
+            is_empty: raft.leader().is_none() && raft.end() == 0 && !is_formed,
+            is_learner: match is_formed {
+                true => !raft.members().is_voter(me),
+                false => phase.is_joining(),
+            },
+            is_lost: phase.is_lost(),
+            is_established_leader: raft.leads() && applied_term == raft.term(),
+            committed: Some(committed.clone()),
+            pending: pending.cloned(),
+        }
+    }
+
+    /// The newest membership in its log, if it reports memberships.
+    pub fn newest(&self) -> Option<&GroupMembership> {
+        self.pending.as_ref().or(self.committed.as_ref())
+    }
+
+    pub fn to_wire(&self) -> wire::RebuildStateReply {
+        wire::RebuildStateReply {
+            term: self.term,
+            empty: self.is_empty,
+            log_end: self.last.map(|last| wire::LogEnd {
+                last: last.as_ref().map(log_id_to_proto),
+            }),
+            joining: self.is_learner,
+            committed: self.committed.as_ref().map(stored_membership_to_proto),
+            pending: self.pending.as_ref().map(stored_membership_to_proto),
+            lost: self.is_lost,
+            established_leader: self.is_established_leader,
+        }
+    }
+
+    pub fn from_wire(reply: &wire::RebuildStateReply) -> ReplicaState {
+        let membership = |stored| stored_membership_from_proto(Some(stored));
+        let last = |end: &wire::LogEnd| end.last.as_ref().map(log_id_from_proto);
+        ReplicaState {
+            term: reply.term,
+            last: reply.log_end.as_ref().map(last),
+            is_empty: reply.empty,
+            is_learner: reply.joining,
+            is_lost: reply.lost,
+            is_established_leader: reply.established_leader,
+            committed: reply.committed.as_ref().map(membership),
+            pending: reply.pending.as_ref().map(membership),
+        }
+    }
+}
+
+/// Upper bounds of what a lost replica may have promised.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct Bounds {
+    /// It has voted in no later term.
+    pub term: u64,
+    /// A log that ends here or later has every entry that it helped to commit. `None` when a voter
+    /// did not report the end of its log.
+    pub longest: Option<Option<LogId>>,
+}
+
+impl Bounds {
+    /// Whether a candidate for `term` whose log ends with `last` may have the replica's vote.
+    pub fn allow(self, term: u64, last: Option<LogId>) -> bool {
+        term > self.term && self.longest.is_some_and(|longest| last >= longest)
+    }
+
+    /// The floor of a new replica that replaces a voter. No marker file restarts its rebuild after a
+    /// crash, so the floor must cover all that its predecessor helped to commit.
+    pub fn raise(self, floor: LogId) -> LogId {
+        self.longest
+            .flatten()
+            .map_or(floor, |longest| longest.max(floor))
+    }
+
+    /// Every completed survey gives valid bounds. An earlier one may have counted a term or an entry
+    /// that was not durable and is lost, which no candidate or leader could ever reach.
+    pub fn lowest(self, other: Bounds) -> Bounds {
+        Bounds {
+            term: self.term.min(other.term),
+            longest: self.longest.into_iter().chain(other.longest).min(),
+        }
+    }
+}
+
+/// The result of a survey.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Conclusion {
+    /// No replica has seen a term: nothing was committed or promised.
+    Unformed,
+    Bounded(Bounds),
+    /// All have responded, and too few of them have intact state.
+    TooFewIntact,
+}
+
+/// Where the replicas come from that a survey starts with.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Known {
+    /// `seed.brokers`, for the metadata group. A seed may have left the cluster, so the responses
+    /// replace the list. They lead to the current members: every change is on a majority of the
+    /// voters before it, and those never delete their replicas.
+    Seeds,
+    /// The metadata, for a partition. All must respond, because replicas that were removed have
+    /// forgotten their successors.
+    Replicas,
+}
+
+/// Collects the state of every other member.
+///
+/// Members are also learned from the responses, because the list that a lost replica starts with may
+/// be outdated. Without a leader, learners must respond too: one of them may have been promoted by an entry that no other
+/// replica has, and be the candidate that this replica voted for.
+///
+/// Each member responds twice. Its first response ensures that it no longer counts this replica's old
+/// acknowledgements. Until every member has done so, an entry can be committed with their help on
+/// replicas that have already responded.
+#[derive(Debug, Clone, Hash)]
+pub struct Survey {
+    me: BrokerId,
+    known: Known,
+    /// The members according to the last complete round.
+    members: BTreeSet<BrokerId>,
+    /// The replicas that responded before this round.
+    fenced: BTreeSet<BrokerId>,
+    responses: BTreeMap<BrokerId, ReplicaState>,
+}
+
+impl Survey {
+    pub fn new(me: BrokerId, known: Known) -> Survey {
+        Survey {
+            me,
+            known,
+            members: BTreeSet::new(),
+            fenced: BTreeSet::new(),
+            responses: BTreeMap::new(),
+        }
+    }
+
+    pub fn record(&mut self, replica: BrokerId, state: ReplicaState) {
+        self.responses.insert(replica, state);
+    }
+
+    pub fn has_responded(&self, replica: BrokerId) -> bool {
+        self.responses.contains_key(&replica)
+    }
+
+    /// The latest committed membership that was reported, and the pending ones after it.
+    fn memberships(&self) -> Vec<&GroupMembership> {
+        let states = || self.responses.values();
+        let committed = states().filter_map(|state| state.committed.as_ref());
+        let latest = committed.max_by_key(|membership| membership.log_id);
+        let since = end_of(latest.and_then(|latest| latest.log_id));
+        let pending = states().filter_map(|state| state.pending.as_ref());
+        let later = pending.filter(|membership| end_of(membership.log_id) > since);
+        let all = latest.into_iter().chain(later);
+        all.filter(|membership| membership.log_id.is_some())
+            .collect()
+    }
+
+    /// Whether the leader of the latest term has responded, and has committed an entry of its own. A
+    /// learner cannot be elected by a promotion that this leader lacks: a majority has that entry, and
+    /// refuses the learner's older log.
+    fn has_established_leader(&self) -> bool {
+        let states = || self.responses.values();
+        let latest = states().map(|state| state.term).max();
+        states().any(|state| state.is_established_leader && Some(state.term) == latest)
+    }
+
+    /// The replicas that must respond. `known` are those that the metadata or the settings name.
+    pub fn required(&self, known: &[BrokerId]) -> BTreeSet<BrokerId> {
+        let memberships = self.memberships();
+        let needs_learners = !self.has_established_leader();
+        let nodes = memberships.iter().flat_map(|m| &m.members.nodes);
+        let is_voter = |id: &BrokerId| memberships.iter().any(|m| m.members.is_voter(*id));
+        let nodes = nodes.filter(|id| needs_learners || is_voter(id));
+        let mut required: BTreeSet<BrokerId> = nodes.copied().collect();
+        let from_older_build = self.responses.values().any(|s| s.committed.is_none());
+        if required.is_empty() {
+            required.extend(known.iter().chain(&self.members));
+        } else if from_older_build || self.known == Known::Replicas {
+            required.extend(known);
+        }
+        required.remove(&self.me);
+        required
+    }
+
+    /// Completes the round if all required replicas have responded. Returns `None` while more
+    /// responses are needed.
+    pub fn conclude(&mut self, known: &[BrokerId]) -> Option<Conclusion> {
+        let required = self.required(known);
+        if !required.iter().all(|id| self.has_responded(*id)) {
+            return None;
+        }
+        let conclusion = required.is_subset(&self.fenced).then(|| self.conclusion());
+        self.fenced.extend(self.responses.keys());
+        self.responses.clear();
+        self.members = required;
+        conclusion
+    }
+
+    fn conclusion(&self) -> Conclusion {
+        let states = || self.responses.values();
+        let voters = || states().filter(|state| !state.is_learner && !state.is_lost);
+        if voters().next().is_none() || !self.every_majority_is_intact() {
+            return Conclusion::TooFewIntact;
+        }
+        if states().all(|state| state.term == 0 && state.is_empty) {
+            return Conclusion::Unformed;
+        }
+        let ends: Option<Vec<Option<LogId>>> = voters().map(|state| state.last).collect();
+        Conclusion::Bounded(Bounds {
+            term: states().map(|state| state.term).max().unwrap_or(0),
+            longest: ends.and_then(|ends| ends.into_iter().max()),
+        })
+    }
+
+    /// Whether every majority includes a replica that has kept its state, where others than this one
+    /// are lost too.
+    fn every_majority_is_intact(&self) -> bool {
+        if self.responses.values().all(|state| !state.is_lost) {
+            return true;
+        }
+        let is_lost = |id| id == self.me || self.responses.get(&id).is_some_and(|s| s.is_lost);
+        let memberships = self.memberships();
+        !memberships.is_empty() && memberships.iter().all(|m| !m.members.majority(is_lost))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::raft::members::Membership;
+
+    fn ids(ids: &[i32]) -> Vec<BrokerId> {
+        ids.iter().copied().map(BrokerId).collect()
+    }
+
+    /// A voter in `term` with a log up to `index`, whose membership is in entry `named`.
+    fn state(term: u64, index: u64, named: u64, voters: &[i32]) -> ReplicaState {
+        let members = Membership::of_voters(ids(voters).into_iter().collect());
+        let state = ReplicaState {
+            term,
+            last: Some(Some(log_id(1, index))),
+            committed: Some(GroupMembership {
+                log_id: Some(log_id(1, named)),
+                members: members.into(),
+            }),
+            ..ReplicaState::default()
+        };
+        ReplicaState::from_wire(&state.to_wire())
+    }
+
+    /// Surveys, as broker 1 with the seeds 1, 2 and 3, the replicas that are `up`.
+    fn survey(up: &[(i32, ReplicaState)]) -> Option<Conclusion> {
+        let (mut survey, seeds) = (Survey::new(BrokerId(1), Known::Seeds), ids(&[1, 2, 3]));
+        (0..10).find_map(|_| {
+            let required = survey.required(&seeds);
+            for (id, state) in up
+                .iter()
+                .filter(|(id, _)| required.contains(&BrokerId(*id)))
+            {
+                survey.record(BrokerId(*id), state.clone());
+            }
+            survey.conclude(&seeds)
+        })
+    }
+
+    fn bounded(term: u64, index: u64) -> Option<Conclusion> {
+        let longest = Some(Some(log_id(1, index)));
+        Some(Conclusion::Bounded(Bounds { term, longest }))
+    }
+
+    #[test]
+    fn voters_that_joined_later_must_respond_too() {
+        let member = |id, index| (id, state(2, index, 9, &[1, 2, 3, 4, 5]));
+        let mut up = vec![member(2, 10), member(3, 10), member(4, 12)];
+        assert_eq!(survey(&up), None);
+        up.push(member(5, 11));
+        assert_eq!(survey(&up), bounded(2, 12));
+    }
+
+    #[test]
+    fn a_dead_learner_delays_a_rebuild_only_while_there_is_no_leader() {
+        let mut voter = state(2, 10, 9, &[1, 2, 3]);
+        let membership = voter.committed.as_mut().expect("reported");
+        std::sync::Arc::make_mut(&mut membership.members)
+            .nodes
+            .insert(BrokerId(4));
+        let leader = |term| ReplicaState {
+            term,
+            is_established_leader: true,
+            ..voter.clone()
+        };
+        assert_eq!(survey(&[(2, voter.clone()), (3, voter.clone())]), None);
+        assert_eq!(survey(&[(2, leader(1)), (3, voter.clone())]), None);
+        assert_eq!(
+            survey(&[(2, leader(2)), (3, voter.clone())]),
+            bounded(2, 10)
+        );
+    }
+
+    #[test]
+    fn a_seed_that_has_left_the_group_need_not_respond() {
+        let up = [2, 4].map(|id| (id, state(3, 20, 9, &[1, 2, 4])));
+        assert_eq!(survey(&up), bounded(3, 20));
+    }
+
+    #[test]
+    fn only_responses_count_that_follow_the_first_response_of_every_member() {
+        let (mut survey, seeds) = (Survey::new(BrokerId(1), Known::Seeds), ids(&[1, 2, 3]));
+        for (index, expected) in [(10, None), (11, bounded(1, 11))] {
+            for id in ids(&[2, 3]) {
+                survey.record(id, state(1, index, 0, &[1, 2, 3]));
+            }
+            assert_eq!(survey.conclude(&seeds), expected);
+        }
+    }
+
+    #[test]
+    fn a_minority_of_lost_replicas_is_rebuilt_and_a_majority_is_not() {
+        let lost = ReplicaState {
+            is_lost: true,
+            committed: Some(GroupMembership::default()),
+            ..ReplicaState::default()
+        };
+        let of_five = |id| (id, state(2, 10, 9, &[1, 2, 3, 4, 5]));
+        let up = [of_five(2), of_five(3), of_five(4), (5, lost.clone())];
+        assert_eq!(survey(&up), bounded(2, 10));
+        let up = [(2, state(2, 10, 0, &[1, 2, 3])), (3, lost)];
+        assert_eq!(survey(&up), Some(Conclusion::TooFewIntact));
+    }
+
+    #[test]
+    fn learners_alone_prove_nothing_and_a_voter_without_a_log_end_prevents_votes() {
+        let voter = state(2, 10, 0, &[1, 2, 3]);
+        let learner = ReplicaState {
+            is_learner: true,
+            ..voter.clone()
+        };
+        let learners = [(2, learner.clone()), (3, learner)];
+        assert_eq!(survey(&learners), Some(Conclusion::TooFewIntact));
+        let oldest_build = ReplicaState {
+            term: 3,
+            ..ReplicaState::default()
+        };
+        let (term, longest) = (3, None);
+        let expected = Conclusion::Bounded(Bounds { term, longest });
+        assert_eq!(survey(&[(2, voter), (3, oldest_build)]), Some(expected));
+    }
+}

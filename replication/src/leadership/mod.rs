@@ -1,0 +1,6 @@
+//! Keeps every Raft group led: detects failed leaders, starts elections, and returns leadership to
+//! preferred replicas.
+
+pub mod balance;
+pub mod detector;
+pub mod elections;

@@ -1,0 +1,286 @@
+//! What peers' messages lead to here.
+
+use crate::group::Group;
+use crate::group::events::Event;
+use crate::group::lease::PROOF_LIMIT;
+use crate::group::messages::{
+    answer_from_wire, append_from_wire, ballot_from_wire, hand_over_from_wire, offer_from_wire,
+};
+use crate::group::survey::ReplicaState;
+use crate::ids::BrokerId;
+use crate::raft::types::*;
+use crate::registry::NodeShared;
+use crate::transport::{Handler, ReplyTo};
+use std::sync::{Arc, Weak};
+use tidelog_proto_peer::peer::{self as wire, message::Body};
+use tidelog_storage::error::StorageError;
+use tidelog_storage::ids::GroupId;
+use tokio::time::Instant;
+
+/// Handles everything except hellos and replies.
+pub struct Incoming {
+    shared: Weak<NodeShared>,
+}
+
+impl Incoming {
+    pub fn new(shared: &Arc<NodeShared>) -> Incoming {
+        Incoming {
+            shared: Arc::downgrade(shared),
+        }
+    }
+}
+
+impl Handler for Incoming {
+    fn handle(&self, from: BrokerId, group: u64, body: Body, to: ReplyTo) {
+        let Some(shared) = self.shared.upgrade() else {
+            return;
+        };
+        match body {
+            Body::Heartbeat(heartbeat) => {
+                if let Some(peer) = shared.transport.peer(from) {
+                    peer.set_stopping(heartbeat.stopping);
+                }
+            }
+            Body::Leaders(news) => {
+                shared.leaders.received(from, &news);
+                if news.whole {
+                    // It may have been restarted, and lead nothing any more.
+                    shared.unsettle();
+                }
+            }
+            Body::RenewLease(_) => {
+                let generation = shared.transport.leases.grant(from, Instant::now());
+                to.send(Body::RenewLeaseReply(wire::RenewLeaseReply { generation }));
+            }
+            Body::Propose(propose) => metadata_proposal(&shared, propose, to),
+            Body::ReadLog(read) => read_log(&shared, GroupId(group), read, to),
+            Body::Call(call) => match shared.calls.get() {
+                Some(calls) => {
+                    let reply = calls.handle(from, call.request);
+                    to.send_later(async move {
+                        let reply = reply.await;
+                        Body::CallReply(wire::CallReply { reply })
+                    });
+                }
+                None => to.refuse("this broker is still starting"),
+            },
+            of_group => match shared.group(GroupId(group)) {
+                Some(group) => for_group(&shared, &group, from, of_group, to),
+                None => to.refuse(&format!("group {group} is not open here")),
+            },
+        }
+    }
+
+    fn answered(&self, from: BrokerId, group: u64, request: u64, body: &Body) {
+        let shared = self.shared.upgrade();
+        if let Some(group) = shared.and_then(|shared| shared.group(GroupId(group))) {
+            let (answer, is_read) = answer_from_wire(body);
+            group.post(Event::Answered(from, request, answer, is_read));
+        }
+    }
+
+    fn has_room(&self, peer: BrokerId, groups: Vec<u64>) {
+        let Some(shared) = self.shared.upgrade() else {
+            return;
+        };
+        for group in groups {
+            if let Some(group) = shared.group(GroupId(group)) {
+                group.have(move |raft, hands| raft.go_on(hands.now, peer, hands));
+            }
+        }
+    }
+
+    fn connected(&self, peer: BrokerId) {
+        let Some(shared) = self.shared.upgrade() else {
+            return;
+        };
+        if let Some(to) = shared.transport.peer(peer) {
+            shared.leaders.tell_own(&to);
+        }
+        shared.leaders.in_sync_checks.add_all();
+        if shared.transport.cluster_exists()
+            && let Some(metadata) = shared.group(crate::ids::METADATA_GROUP)
+            && metadata.is_unformed()
+        {
+            metadata.guard.join();
+        }
+        shared.unsettle();
+        tokio::spawn(async move {
+            for group in shared.groups() {
+                // One that has just been elected hears of it in its turn.
+                if group.is_leader() || group.leader().0.is_none() {
+                    group.have(move |raft, hands| raft.connected(hands.now, peer, hands));
+                }
+                tokio::task::consume_budget().await;
+            }
+        });
+    }
+
+    fn suspected(&self, peer: BrokerId) {
+        if let Some(shared) = self.shared.upgrade() {
+            tracing::warn!("broker {peer} refuses connections: suspected dead");
+            shared.peer_suspected(peer);
+        }
+    }
+}
+
+/// What comes for a group reaches it in the order in which it came.
+fn for_group(
+    shared: &Arc<NodeShared>,
+    group: &Arc<Group>,
+    from: BrokerId,
+    body: Body,
+    to: ReplyTo,
+) {
+    match body {
+        Body::RebuildState(request) => return rebuild_state(group, from, request, to),
+        Body::Barrier(_) => return barrier(group, to),
+        _ => {}
+    }
+    // A vote may be the first to ask a replica that has just become a voter.
+    let admitted = group.guard.admits(&body) || group.may_vote() && group.guard.admits(&body);
+    if !admitted {
+        return to.refuse(&format!("group {} takes no part here yet", group.id.0));
+    }
+    match body {
+        Body::Append(append) => match append_from_wire(append) {
+            Ok(append) => group.post(Event::Append(append, to)),
+            Err(error) => to.refuse(&error.to_string()),
+        },
+        Body::Vote(vote) => group.post(Event::Vote(ballot_from_wire(&vote), to)),
+        Body::Snapshot(snapshot) => match offer_from_wire(snapshot) {
+            Some(offer) => group.post(Event::Offer(Box::new((from, offer)), to)),
+            None => to.refuse("a copy of nothing"),
+        },
+        Body::TransferLeader(transfer) => {
+            let hand_over = hand_over_from_wire(&transfer);
+            if hand_over.to == shared.transport.identity.broker && shared.is_stopping() {
+                return to.hand_over(false, "this broker is stopping");
+            }
+            group.post(Event::HandOver(hand_over, to));
+        }
+        _ => to.refuse("not a request"),
+    }
+}
+
+/// Reports this replica's state to one that has no state of its own. A leader discards what that
+/// replica has acknowledged before.
+fn rebuild_state(group: &Arc<Group>, from: BrokerId, request: wire::RebuildState, to: ReplyTo) {
+    let phase = group.guard.phase();
+    if phase.is_lost() && !request.accepts_lost {
+        let id = group.id.0;
+        return to.refuse(&format!("group {id} is being rebuilt here too"));
+    }
+    group.have(move |raft, hands| {
+        raft.forget_follower(hands.now, from, hands);
+        let (me, applied_term) = (
+            hands.group.context.broker,
+            hands.group.machine.applied_term(),
+        );
+        let state = ReplicaState::of(raft, me, phase, applied_term);
+        to.send(Body::RebuildStateReply(state.to_wire()));
+    });
+}
+
+/// A leader proves that it leads, and names the end of its log.
+fn barrier(group: &Arc<Group>, to: ReplyTo) {
+    let group = group.clone();
+    to.send_later(async move {
+        match group.barrier(PROOF_LIMIT).await {
+            Some(index) => Body::BarrierReply(wire::BarrierReply { index }),
+            None => Body::Refused(wire::Refused {
+                reason: "this replica does not lead, or cannot prove it".to_owned(),
+                ..Default::default()
+            }),
+        }
+    });
+}
+
+/// A metadata command from a broker that does not lead the metadata group.
+fn metadata_proposal(shared: &Arc<NodeShared>, propose: wire::Propose, to: ReplyTo) {
+    let Some(group) = shared.group(crate::ids::METADATA_GROUP) else {
+        return to.refuse("the metadata group is not open here");
+    };
+    if !group.is_leader() {
+        return to.send(Body::ProposeReply(wire::ProposeReply::default()));
+    }
+    let proposal = group.propose(Command::Metadata {
+        command: propose.command,
+        versioned: propose.versioned,
+    });
+    to.send_later(async move {
+        let reply = match proposal.await {
+            Ok(Reply::Metadata { index, reply }) => wire::ProposeReply {
+                accepted: true,
+                reply,
+                index,
+                ..Default::default()
+            },
+            Ok(_) | Err(crate::ProposeError::NotLeader { .. }) => wire::ProposeReply::default(),
+            Err(error) => {
+                return Body::Refused(wire::Refused {
+                    reason: error.to_string(),
+                    ..Default::default()
+                });
+            }
+        };
+        Body::ProposeReply(reply)
+    });
+}
+
+/// Committed batches for a replica that lacks them.
+fn read_log(shared: &Arc<NodeShared>, group: GroupId, read: wire::ReadLog, to: ReplyTo) {
+    /// What one answer holds at most, whatever was asked for.
+    const READ_BYTES_MAX: u32 = 4 * 1024 * 1024;
+    let Some(partition) = shared.partition(group) else {
+        return to.send(Body::ReadLogReply(wire::ReadLogReply {
+            error: format!("group {} is not open here", group.0),
+            ..Default::default()
+        }));
+    };
+    let host = shared.transport.host.clone();
+    to.send_later(async move {
+        let damaged = partition.clone();
+        let copied = host
+            .disk_work(move || -> Result<_, StorageError> {
+                let log = partition.log();
+                let max_bytes = read.max_bytes.min(READ_BYTES_MAX) as usize;
+                let end = read.end_offset.min(log.log_end_offset());
+                if read.from_offset >= end {
+                    return Ok(wire::ReadLogReply::default());
+                }
+                let batches = log.read(read.from_offset, end, max_bytes, true)?;
+                // Asked for after the read: it may say too much, never too little.
+                Ok(wire::ReadLogReply {
+                    batches: batches.slices.concat().into(),
+                    sparse: batches.sparse,
+                    next_offset: batches.next_offset,
+                    gone_below: log.gone_below(),
+                    ..Default::default()
+                })
+            })
+            .await;
+        let failed = |error: String| wire::ReadLogReply {
+            error,
+            ..Default::default()
+        };
+        let reply = match copied {
+            Ok(Ok(reply)) => reply,
+            Ok(Err(error)) => {
+                if matches!(error, StorageError::Corrupt { .. }) {
+                    damaged.mend(read.from_offset);
+                }
+                let log_start_offset = match error {
+                    StorageError::OffsetOutOfRange { offset, start, .. } if offset < start => start,
+                    _ => 0,
+                };
+                wire::ReadLogReply {
+                    log_start_offset,
+                    ..failed(error.to_string())
+                }
+            }
+            Err(error) => failed(error.to_string()),
+        };
+        Body::ReadLogReply(reply)
+    });
+}

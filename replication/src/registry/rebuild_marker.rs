@@ -1,0 +1,214 @@
+//! The file that marks a rebuild until every group has completed it, so that a crash restarts it.
+
+use super::NodeShared;
+use crate::error::ReplicationError;
+use crate::group::GroupReplicas;
+use crate::group::guard::Phase;
+use crate::group::log_store::GroupLog;
+use crate::ids::BrokerId;
+use crate::ids::METADATA_GROUP;
+use std::fs::File;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tidelog_storage::ids::GroupId;
+use tokio::sync::watch;
+
+const MARKER: &str = "journal.rebuild";
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Whether this broker is being rebuilt.
+pub struct Rebuild {
+    marker: PathBuf,
+    active: AtomicBool,
+    /// Every replica the metadata gives this broker has been opened.
+    all_open: AtomicBool,
+}
+
+impl Rebuild {
+    pub fn of(data_dir: &Path) -> Rebuild {
+        let marker = data_dir.join(MARKER);
+        Rebuild {
+            active: AtomicBool::new(marker.exists()),
+            marker,
+            all_open: AtomicBool::new(false),
+        }
+    }
+
+    pub fn is_active(&self) -> bool {
+        self.active.load(Ordering::Acquire)
+    }
+
+    pub fn set_all_open(&self) {
+        self.all_open.store(true, Ordering::Release);
+    }
+
+    /// The phase in which the replica of broker `me` starts.
+    pub fn phase(
+        &self,
+        group: GroupId,
+        me: BrokerId,
+        members: &GroupReplicas,
+        log: &GroupLog,
+    ) -> Phase {
+        if self.is_active() && members.replicas.iter().any(|replica| *replica != me) {
+            return Phase::Lost;
+        }
+        match log.floor() {
+            (_, Some(floor)) => Phase::Joining(floor),
+            _ if !members.founders.is_empty() => Phase::Whole,
+            // A broker never deletes its replica of the metadata group, so it has had no other.
+            (false, None) if group != METADATA_GROUP => Phase::New,
+            _ => Phase::FIRST_JOIN,
+        }
+    }
+
+    fn end(&self) -> io::Result<()> {
+        std::fs::remove_file(&self.marker)?;
+        if let Some(dir) = self.marker.parent() {
+            File::open(dir)?.sync_all()?;
+        }
+        self.active.store(false, Ordering::Release);
+        Ok(())
+    }
+}
+
+/// Marks the rebuild and sets the damaged journal aside.
+///
+/// # Errors
+/// When the data folder cannot be written.
+pub fn begin(data_dir: &Path, damage: &str) -> Result<(), ReplicationError> {
+    let aside = data_dir.join(format!("journal.damaged-{}", std::process::id()));
+    let write = || -> io::Result<()> {
+        let mut marker = File::create(data_dir.join(MARKER))?;
+        writeln!(
+            marker,
+            "This broker's journal was damaged; its replicas are being rebuilt from their peers.\n\
+             The damaged journal is in {}. Removing this file can lose acknowledged records.\n{damage}",
+            aside.display()
+        )?;
+        marker.sync_all()?;
+        File::open(data_dir)?.sync_all()?;
+        std::fs::rename(data_dir.join("journal"), &aside)?;
+        File::open(data_dir)?.sync_all()
+    };
+    write().map_err(|e| {
+        ReplicationError::Refused(format!("cannot set the damaged journal aside: {e}"))
+    })?;
+    tracing::error!(
+        "the journal is damaged ({damage}): it is now {}, and every replica of this broker is \
+         rebuilt from its peers; all of them have to be up for that",
+        aside.display()
+    );
+    Ok(())
+}
+
+/// Removes the marker when every replica has been rebuilt.
+pub async fn watch_end(shared: Arc<NodeShared>, mut stop: watch::Receiver<bool>) {
+    while shared.rebuild.is_active() {
+        tokio::select! {
+            () = tokio::time::sleep(CHECK_INTERVAL) => {}
+            _ = stop.wait_for(|s| *s) => return,
+        }
+        let all_open = shared.rebuild.all_open.load(Ordering::Acquire);
+        if !all_open || shared.groups().iter().any(|g| g.guard.is_lost()) {
+            continue;
+        }
+        // A replica applies committed entries before they are durable here. Without the marker, a
+        // crash would leave it voting with a log that lacks them.
+        let journal = shared.journal.clone();
+        let host = &shared.transport.host;
+        if !matches!(
+            host.disk_work(move || journal.sync_barrier()).await,
+            Ok(true)
+        ) {
+            return;
+        }
+        match shared.rebuild.end() {
+            Ok(()) => tracing::info!("all replicas are rebuilt"),
+            Err(error) => {
+                tracing::error!("cannot end the rebuild; the next start repeats it: {error}");
+                return;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::raft::types::{Vote, log_id};
+    use tidelog_storage::journal::{Journal, JournalConfig};
+
+    const ME: BrokerId = BrokerId(1);
+    const PARTITION: GroupId = GroupId(9);
+
+    fn open(dir: &Path) -> (Journal, Arc<GroupLog>) {
+        let config = JournalConfig {
+            dir: dir.join("journal"),
+            file_bytes: 1 << 20,
+            direct_io: false,
+            ..JournalConfig::default()
+        };
+        let (journal, mut recovered) = Journal::open(config).expect("a journal");
+        let found = recovered.groups.remove(&PARTITION);
+        let (bytes, ahead) = (Arc::default(), Arc::default());
+        let log = GroupLog::new(PARTITION, journal.clone(), bytes, found, None, ahead);
+        (journal, log.expect("a log"))
+    }
+
+    fn members(replicas: &[i32], founders: &[i32]) -> GroupReplicas {
+        let brokers = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect();
+        GroupReplicas {
+            replicas: brokers(replicas),
+            founders: brokers(founders),
+        }
+    }
+
+    #[test]
+    fn the_marker_outlives_the_process() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (journal, log) = open(dir.path());
+        journal.close();
+        assert!(!Rebuild::of(dir.path()).is_active());
+        begin(dir.path(), "file 1 at byte 7").expect("set aside");
+        assert!(!dir.path().join("journal").exists());
+        let rebuild = Rebuild::of(dir.path());
+        let phase = |members| rebuild.phase(METADATA_GROUP, ME, &members, &log);
+        assert_eq!(phase(members(&[1], &[1])), Phase::Whole);
+        assert_eq!(phase(members(&[1, 2, 3], &[1, 2, 3])), Phase::Lost);
+        // A broker that joined through a single seed.
+        assert_eq!(phase(members(&[2], &[])), Phase::Lost);
+        rebuild.end().expect("removed");
+        assert!(!Rebuild::of(dir.path()).is_active());
+    }
+
+    #[test]
+    fn the_floor_survives_restarts_and_checkpoints() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let rebuild = Rebuild::of(dir.path());
+        let added = members(&[1, 2, 3], &[]);
+        let (journal, log) = open(dir.path());
+        assert_eq!(rebuild.phase(PARTITION, ME, &added, &log), Phase::New);
+        let vote = Vote {
+            term: 4,
+            node: BrokerId(2),
+            committed: true,
+        };
+        log.set_floor(log_id(3, 17));
+        log.save_vote(vote, Box::new(|| {}));
+        assert!(log.sync());
+        journal.close();
+        // Outdated metadata may still call the replica a founder.
+        for members in [added, members(&[1, 2, 3], &[1, 2, 3])] {
+            let (journal, log) = open(dir.path());
+            let phase = rebuild.phase(PARTITION, ME, &members, &log);
+            assert_eq!(phase, Phase::Joining(log_id(3, 17)));
+            assert_eq!(log.found().0, Some(vote));
+            assert!(log.checkpoint(None, bytes::Bytes::new()) && log.sync());
+            journal.close();
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! Checks the structure that docs/internals/architecture.md describes: which crates may depend on
+//! which, and that imports within `broker` and `replication` go from higher layers to lower ones.
+
+mod imports;
+
+use imports::{Graph, Module};
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// The most files that may import each other in a cycle.
+const CYCLE_FILES_MAX: usize = 15;
+
+/// The top-level modules of each crate, lowest first. A module may import only earlier ones.
+const BROKER: &str = "
+    background blocking clock escape log_levels re2 sorted api_error topic_name
+    acl config metadata security data_dir start_error cluster peer_calls controller
+    quotas listeners audit connections partitions coordinator shares health upkeep
+    figures metrics telemetry traces produce dead_letters
+    broker exposition protocols rpc_handlers front_end http start";
+const REPLICATION: &str = "
+    ids error host open_files waiters raft transport config catch_up
+    group partition registry leadership rebuild node";
+
+/// The folders whose crates the crates of each folder may depend on. The first match applies.
+const CRATES: &[(&str, &[&str])] = &[
+    ("proto", &["proto"]),
+    ("storage", &["proto"]),
+    ("replication", &["proto", "storage"]),
+    ("broker/api", &["proto"]),
+    ("broker", &["proto", "storage", "replication", "broker/api"]),
+    ("client", &["proto", "client"]),
+    ("frontends", &["proto", "client", "broker/api"]),
+    ("cli/commands", &["proto", "client"]),
+];
+
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+}
+
+fn check_layers(directory: &str, layers: &str) {
+    let layers: Vec<&str> = layers.split_whitespace().collect();
+    let layer = |module: &Module| {
+        let position = layers.iter().position(|name| *name == module[0]);
+        position.unwrap_or_else(|| panic!("add {} to the layers of {directory}", module[0]))
+    };
+    let graph = imports::graph(&root().join(directory).join("src"));
+    assert!(graph.values().flatten().count() > graph.len());
+    let mut upward = Vec::new();
+    for (from, imported) in graph.iter().filter(|(from, _)| !from.is_empty()) {
+        for to in imported.iter().filter(|to| !to.is_empty()) {
+            if layer(to) > layer(from) {
+                upward.push(format!("{} imports {}", from.join("::"), to.join("::")));
+            }
+        }
+    }
+    assert!(upward.is_empty(), "upward imports: {upward:#?}");
+    let cycle = largest_cycle(&graph);
+    assert!(cycle.len() <= CYCLE_FILES_MAX, "import cycle: {cycle:?}");
+}
+
+fn largest_cycle(graph: &Graph) -> Vec<&Module> {
+    let reachable = |start: &Module| {
+        let mut seen = BTreeSet::new();
+        let mut pending: Vec<&Module> = graph[start].iter().collect();
+        while let Some(module) = pending.pop() {
+            if seen.insert(module) {
+                pending.extend(&graph[module]);
+            }
+        }
+        seen
+    };
+    let reached: Vec<_> = graph.keys().map(|m| (m, reachable(m))).collect();
+    let cycle_of = |(module, from_module): &(&Module, BTreeSet<&Module>)| {
+        let members = reached
+            .iter()
+            .filter(|(other, from_other)| from_module.contains(other) && from_other.contains(module));
+        members.map(|(other, _)| *other).collect::<Vec<_>>()
+    };
+    let cycles = reached.iter().map(cycle_of);
+    cycles.max_by_key(Vec::len).unwrap_or_default()
+}
+
+#[test]
+fn the_modules_of_the_broker_are_layered() {
+    check_layers("broker", BROKER);
+}
+
+#[test]
+fn the_modules_of_replication_are_layered() {
+    check_layers("replication", REPLICATION);
+}
+
+#[test]
+fn crates_depend_only_on_lower_folders() {
+    let workspace = fs::read_to_string(root().join("Cargo.toml")).expect("the workspace manifest");
+    // Lines such as `tidelog-net = { path = "proto/net", … }`.
+    let crates: Vec<(&str, &Path)> = workspace
+        .lines()
+        .filter_map(|line| line.split_once(" = { path = \""))
+        .filter_map(|(name, rest)| Some((name, Path::new(rest.split('"').next()?))))
+        .collect();
+    assert!(crates.len() > CRATES.len());
+    for (name, path) in &crates {
+        let Some((_, allowed)) = CRATES.iter().find(|(folder, _)| path.starts_with(folder)) else {
+            continue;
+        };
+        let manifest = fs::read_to_string(root().join(path).join("Cargo.toml")).expect("a manifest");
+        let sections = manifest.split("\n[");
+        let dependencies = sections.filter(|section| section.starts_with("dependencies]"));
+        for line in dependencies.flat_map(str::lines) {
+            let dependency = line.split(['.', ' ']).next().unwrap_or_default();
+            if let Some((_, used)) = crates.iter().find(|(name, _)| *name == dependency) {
+                let is_allowed = allowed.iter().any(|folder| used.starts_with(folder));
+                assert!(is_allowed, "{name} must not depend on {dependency}");
+            }
+        }
+    }
+}
