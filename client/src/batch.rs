@@ -10,30 +10,23 @@
 
 mod legacy;
 
+use crate::TopicPartition;
 use crate::record::{ConsumerRecord, Header, Record};
-use crate::topic_partition::TopicPartition;
 use bytes::{Buf, Bytes};
-use crc_fast::{CrcAlgorithm, checksum};
 use tidelog_records::Compression;
+pub(crate) use tidelog_records::batch::HEADER_BYTES;
+use tidelog_records::batch::{
+    ATTRIBUTE_COMPRESSION, ATTRIBUTE_CONTROL, ATTRIBUTE_FOR_ONE_GROUP, ATTRIBUTE_LOG_APPEND_TIME,
+    ATTRIBUTE_TRANSACTIONAL, BatchHeader, LENGTH_PREFIX_BYTES, RecordFields, batch_crc, get_varint,
+    sequence_add,
+};
 
-/// Bytes of a batch before its records.
-pub(crate) const HEADER_BYTES: usize = 61;
-/// Bytes of base offset and length, which the length does not count.
-const LENGTH_PREFIX_BYTES: usize = 12;
 /// The shortest length there is: of a message in format 0 with neither key nor value.
 const LENGTH_MIN: usize = 14;
 /// No partition gets that far, and sums of offsets below it hold.
 const OFFSET_MAX: i64 = i64::MAX / 4;
 const MAGIC_AT: usize = 16;
-const CRC_AT: usize = 17;
-const ATTRIBUTES_AT: usize = 21;
 const MAGIC: i8 = 2;
-const CODEC_MASK: i16 = 0b111;
-const LOG_APPEND_TIME: i16 = 1 << 3;
-const TRANSACTIONAL: i16 = 1 << 4;
-const CONTROL: i16 = 1 << 5;
-/// Of Tidelog: one share group gets the records, and the others do not.
-const ONE_GROUP: i16 = 1 << 8;
 /// The five varints of a record, its attributes, and two bytes a header, at their longest.
 const RECORD_OVERHEAD_BYTES: usize = 1 + 5 + 10 + 5 + 5 + 5 + 5;
 
@@ -48,11 +41,18 @@ pub(crate) struct ProducerMark {
 }
 
 impl ProducerMark {
-    fn attributes(self, codec: i16) -> i16 {
-        if self.transactional {
-            codec | TRANSACTIONAL
+    fn applied_to(self, header: BatchHeader) -> BatchHeader {
+        let transactional = if self.transactional {
+            ATTRIBUTE_TRANSACTIONAL
         } else {
-            codec
+            0
+        };
+        BatchHeader {
+            attributes: header.attributes & ATTRIBUTE_COMPRESSION | transactional,
+            producer_id: self.id,
+            producer_epoch: self.epoch,
+            base_sequence: self.sequence,
+            ..header
         }
     }
 
@@ -61,9 +61,8 @@ impl ProducerMark {
         if self == ProducerMark::NONE {
             return self;
         }
-        let next = (i64::from(self.sequence) + i64::from(count)) % (1i64 << 31);
         ProducerMark {
-            sequence: next as i32,
+            sequence: sequence_add(self.sequence, count),
             ..self
         }
     }
@@ -119,21 +118,15 @@ impl BatchBuilder {
 
     pub(crate) fn push(&mut self, record: &Record, timestamp_ms: i64) {
         self.max_timestamp_ms = self.max_timestamp_ms.max(timestamp_ms);
-        let offset_delta = i64::from(self.count);
-        let timestamp_delta = timestamp_ms - self.base_timestamp_ms;
-        let length = record_length(record, timestamp_delta, offset_delta);
-        let out = &mut self.bytes;
-        put_varint(out, length as i64);
-        out.push(0);
-        put_varint(out, timestamp_delta);
-        put_varint(out, offset_delta);
-        put_bytes(out, record.key.as_deref());
-        put_bytes(out, record.value.as_deref());
-        put_varint(out, record.headers.len() as i64);
-        for header in &record.headers {
-            put_bytes(out, Some(header.key.as_bytes()));
-            put_bytes(out, header.value.as_deref());
-        }
+        let headers = record.headers.iter();
+        let fields = RecordFields {
+            timestamp_delta: timestamp_ms - self.base_timestamp_ms,
+            offset_delta: self.count.into(),
+            key: record.key.as_deref(),
+            value: record.value.as_deref(),
+            headers: headers.map(|header| (header.key.as_bytes(), header.value.as_deref())),
+        };
+        fields.write_to(&mut self.bytes);
         self.count += 1;
     }
 
@@ -170,55 +163,37 @@ impl ClosedBatch {
 
     pub(crate) fn seal(self, mark: ProducerMark) -> Bytes {
         let mut bytes = self.bytes;
-        let length = (bytes.len() - LENGTH_PREFIX_BYTES) as i32;
-        let last_offset_delta = self.count - 1;
-        let mut header = Vec::with_capacity(HEADER_BYTES);
-        header.extend_from_slice(&0i64.to_be_bytes());
-        header.extend_from_slice(&length.to_be_bytes());
-        header.extend_from_slice(&(-1i32).to_be_bytes());
-        header.extend_from_slice(&MAGIC.to_be_bytes());
-        header.extend_from_slice(&0u32.to_be_bytes());
-        header.extend_from_slice(&mark.attributes(self.codec.id()).to_be_bytes());
-        header.extend_from_slice(&last_offset_delta.to_be_bytes());
-        header.extend_from_slice(&self.base_timestamp_ms.to_be_bytes());
-        header.extend_from_slice(&self.max_timestamp_ms.to_be_bytes());
-        header.extend_from_slice(&mark.id.to_be_bytes());
-        header.extend_from_slice(&mark.epoch.to_be_bytes());
-        header.extend_from_slice(&mark.sequence.to_be_bytes());
-        header.extend_from_slice(&self.count.to_be_bytes());
-        bytes[..HEADER_BYTES].copy_from_slice(&header);
-        let crc = crc(&bytes);
-        bytes[CRC_AT..ATTRIBUTES_AT].copy_from_slice(&crc.to_be_bytes());
+        let header = BatchHeader {
+            attributes: self.codec.id(),
+            last_offset_delta: self.count - 1,
+            base_timestamp: self.base_timestamp_ms,
+            max_timestamp: self.max_timestamp_ms,
+            record_count: self.count,
+            ..BatchHeader::EMPTY
+        };
+        mark.applied_to(header).write_to(&mut bytes);
         bytes.into()
     }
 }
 
 /// Gives a sealed batch another mark, in a copy.
 pub(crate) fn remark(batch: &Bytes, mark: ProducerMark) -> Bytes {
-    const MARK_AT: usize = 43;
-    let mut bytes = batch.to_vec();
-    let codec = (&bytes[ATTRIBUTES_AT..ATTRIBUTES_AT + 2]).get_i16() & CODEC_MASK;
-    bytes[ATTRIBUTES_AT..ATTRIBUTES_AT + 2].copy_from_slice(&mark.attributes(codec).to_be_bytes());
-    bytes[MARK_AT..MARK_AT + 8].copy_from_slice(&mark.id.to_be_bytes());
-    bytes[MARK_AT + 8..MARK_AT + 10].copy_from_slice(&mark.epoch.to_be_bytes());
-    bytes[MARK_AT + 10..MARK_AT + 14].copy_from_slice(&mark.sequence.to_be_bytes());
-    let crc = crc(&bytes);
-    bytes[CRC_AT..ATTRIBUTES_AT].copy_from_slice(&crc.to_be_bytes());
-    bytes.into()
+    with_header(batch, |header| mark.applied_to(header))
 }
 
 /// Marks a sealed batch for one share group, in a copy.
 pub(crate) fn for_one_group(batch: &Bytes) -> Bytes {
-    let mut bytes = batch.to_vec();
-    let attributes = (&bytes[ATTRIBUTES_AT..ATTRIBUTES_AT + 2]).get_i16() | ONE_GROUP;
-    bytes[ATTRIBUTES_AT..ATTRIBUTES_AT + 2].copy_from_slice(&attributes.to_be_bytes());
-    let crc = crc(&bytes);
-    bytes[CRC_AT..ATTRIBUTES_AT].copy_from_slice(&crc.to_be_bytes());
-    bytes.into()
+    with_header(batch, |header| BatchHeader {
+        attributes: header.attributes | ATTRIBUTE_FOR_ONE_GROUP,
+        ..header
+    })
 }
 
-fn crc(batch: &[u8]) -> u32 {
-    checksum(CrcAlgorithm::Crc32Iscsi, &batch[ATTRIBUTES_AT..]) as u32
+fn with_header(sealed: &Bytes, change: impl FnOnce(BatchHeader) -> BatchHeader) -> Bytes {
+    let header = BatchHeader::parse(sealed).expect("a sealed batch has a valid header");
+    let mut bytes = sealed.to_vec();
+    change(header).write_to(&mut bytes);
+    bytes.into()
 }
 
 /// At least the bytes that `record` takes in a batch, not compressed.
@@ -233,52 +208,6 @@ pub(crate) fn size_bound(record: &Record) -> usize {
     RECORD_OVERHEAD_BYTES + key + value + headers
 }
 
-fn record_length(record: &Record, timestamp_delta: i64, offset_delta: i64) -> usize {
-    let optional = |bytes: Option<&Bytes>| match bytes {
-        Some(bytes) => varint_length(bytes.len() as i64) + bytes.len(),
-        None => varint_length(-1),
-    };
-    let headers: usize = record
-        .headers
-        .iter()
-        .map(|h| varint_length(h.key.len() as i64) + h.key.len() + optional(h.value.as_ref()))
-        .sum();
-    1 + varint_length(timestamp_delta)
-        + varint_length(offset_delta)
-        + optional(record.key.as_ref())
-        + optional(record.value.as_ref())
-        + varint_length(record.headers.len() as i64)
-        + headers
-}
-
-fn zigzag(value: i64) -> u64 {
-    ((value << 1) ^ (value >> 63)) as u64
-}
-
-fn varint_length(value: i64) -> usize {
-    let bits = 64 - (zigzag(value) | 1).leading_zeros() as usize;
-    bits.div_ceil(7)
-}
-
-fn put_varint(out: &mut Vec<u8>, value: i64) {
-    let mut rest = zigzag(value);
-    while rest >= 0x80 {
-        out.push(rest as u8 | 0x80);
-        rest >>= 7;
-    }
-    out.push(rest as u8);
-}
-
-fn put_bytes(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
-    match bytes {
-        Some(bytes) => {
-            put_varint(out, bytes.len() as i64);
-            out.extend_from_slice(bytes);
-        }
-        None => put_varint(out, -1),
-    }
-}
-
 /// Marks the batches of aborted transactions, given as producer id and first offset, so that their
 /// records are not read. Control batches end them.
 pub(crate) fn skip_aborted(batches: &mut [FetchedBatch], mut aborted: Vec<(i64, i64)>) {
@@ -291,12 +220,12 @@ pub(crate) fn skip_aborted(batches: &mut [FetchedBatch], mut aborted: Vec<(i64, 
             open.insert(producer_id);
             aborted.pop();
         }
-        if batch.attributes & CONTROL != 0 {
+        if batch.attributes & ATTRIBUTE_CONTROL != 0 {
             if batch.is_abort_marker() {
                 open.remove(&batch.producer_id);
             }
         } else {
-            let transactional = batch.attributes & TRANSACTIONAL != 0;
+            let transactional = batch.attributes & ATTRIBUTE_TRANSACTIONAL != 0;
             batch.skip = transactional && open.contains(&batch.producer_id);
         }
     }
@@ -363,31 +292,22 @@ fn take_batch(bytes: &mut Bytes) -> Result<Option<FetchedBatch>, DamagedBatch> {
         magic => return Err(damaged(format!("its format {magic} is not known"))),
     }
     let batch = bytes.split_to(total);
-    let stored = (&batch[CRC_AT..ATTRIBUTES_AT]).get_u32();
-    if stored != crc(&batch) {
+    let header = BatchHeader::parse(&batch).map_err(|error| damaged(error.to_string()))?;
+    if header.crc != batch_crc(&batch) {
         return Err(damaged("its checksum is wrong".to_owned()));
     }
-    let mut header = &batch[ATTRIBUTES_AT..HEADER_BYTES];
-    let attributes = header.get_i16();
-    let last_offset_delta = header.get_i32();
-    let base_timestamp_ms = header.get_i64();
-    let max_timestamp_ms = header.get_i64();
-    let producer_id = header.get_i64();
-    // Epoch and sequence mean nothing to a reader.
-    header.advance(2 + 4);
-    let count = header.get_i32();
-    if last_offset_delta < 0 || count < 0 {
+    if header.last_offset_delta < 0 || header.record_count < 0 {
         return Err(damaged("its counts are negative".to_owned()));
     }
     Ok(Some(FetchedBatch {
         magic: MAGIC,
         base_offset,
-        last_offset: base_offset + i64::from(last_offset_delta),
-        attributes,
-        base_timestamp_ms,
-        max_timestamp_ms,
-        producer_id,
-        count,
+        last_offset: header.last_offset(),
+        attributes: header.attributes,
+        base_timestamp_ms: header.base_timestamp,
+        max_timestamp_ms: header.max_timestamp,
+        producer_id: header.producer_id,
+        count: header.record_count,
         records: batch.slice(HEADER_BYTES..),
         skip: false,
     }))
@@ -402,17 +322,17 @@ pub(crate) struct DamagedBatch {
 
 impl FetchedBatch {
     pub(crate) fn is_compressed(&self) -> bool {
-        self.attributes & CODEC_MASK != 0
+        self.attributes & ATTRIBUTE_COMPRESSION != 0
     }
 
     /// None when its codec is not known here.
     pub(crate) fn compression(&self) -> Option<Compression> {
-        Compression::from_id(self.attributes & CODEC_MASK)
+        Compression::from_id(self.attributes & ATTRIBUTE_COMPRESSION)
     }
 
     /// Its records have the time at which the broker got them.
     pub(crate) fn has_append_time(&self) -> bool {
-        self.attributes & LOG_APPEND_TIME != 0
+        self.attributes & ATTRIBUTE_LOG_APPEND_TIME != 0
     }
 
     /// Bytes of the records as they were sent.
@@ -444,14 +364,14 @@ impl FetchedBatch {
         if self.magic != MAGIC {
             return legacy::read(self, place, from, max, out);
         }
-        if self.attributes & CONTROL != 0 || self.skip {
+        if self.attributes & ATTRIBUTE_CONTROL != 0 || self.skip {
             return Ok(());
         }
         let damaged = |reason: String| DamagedBatch {
             offset: self.base_offset,
             reason,
         };
-        let codec = Compression::from_id(self.attributes & CODEC_MASK)
+        let codec = Compression::from_id(self.attributes & ATTRIBUTE_COMPRESSION)
             .ok_or_else(|| damaged("its codec is unknown".to_owned()))?;
         let mut bytes = match codec {
             Compression::None => self.records.clone(),
@@ -495,7 +415,7 @@ impl FetchedBatch {
                 value: get_bytes(&mut record)?,
             });
         }
-        let log_append_time = self.attributes & LOG_APPEND_TIME != 0;
+        let log_append_time = self.attributes & ATTRIBUTE_LOG_APPEND_TIME != 0;
         Some(ConsumerRecord {
             topic: place.topic.clone(),
             partition: place.partition,
@@ -510,18 +430,6 @@ impl FetchedBatch {
             headers,
         })
     }
-}
-
-fn get_varint(bytes: &mut Bytes) -> Option<i64> {
-    let mut value = 0u64;
-    for shift in (0..64).step_by(7) {
-        let byte = bytes.try_get_u8().ok()?;
-        value |= u64::from(byte & 0x7f) << shift;
-        if byte & 0x80 == 0 {
-            return Some((value >> 1) as i64 ^ -((value & 1) as i64));
-        }
-    }
-    None
 }
 
 /// The outer None: malformed; the inner: null.

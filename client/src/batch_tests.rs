@@ -1,6 +1,9 @@
 use super::*;
 use proptest::prelude::*;
 
+const CRC_AT: usize = 17;
+const ATTRIBUTES_AT: usize = 21;
+
 fn bytes() -> impl Strategy<Value = Option<Bytes>> {
     proptest::option::of(proptest::collection::vec(any::<u8>(), 0..200).prop_map(Bytes::from))
 }
@@ -187,8 +190,8 @@ fn transactions(batches: &[(i64, bool, Option<i16>)]) -> Vec<FetchedBatch> {
         let closed = BatchBuilder::new(&record, 0, Vec::new()).close(Compression::None);
         let mut batch = closed.unwrap().seal(mark).to_vec();
         if marker.is_some() {
-            batch[ATTRIBUTES_AT + 1] |= CONTROL as u8;
-            let crc = crc(&batch);
+            batch[ATTRIBUTES_AT + 1] |= ATTRIBUTE_CONTROL as u8;
+            let crc = batch_crc(&batch);
             batch[CRC_AT..ATTRIBUTES_AT].copy_from_slice(&crc.to_be_bytes());
         }
         bytes.extend_from_slice(&at_offset(&batch.into(), offset as i64));

@@ -1,5 +1,6 @@
 //! Records that cannot be dealt with: tried again, and in the end put aside with the reason.
 
+use crate::TopicPartition;
 use crate::boxed;
 use crate::consumer::Consumer;
 use crate::error::{Error, Result};
@@ -7,11 +8,11 @@ use crate::offsets::StartPosition;
 use crate::producer::Producer;
 use crate::record::{ConsumerRecord, Header, Record};
 use crate::retry::RetryPolicy;
-use crate::topic_partition::TopicPartition;
 use bytes::Bytes;
 use std::collections::HashMap;
 use std::fmt::Display;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
+use tidelog_values::clock::now_ms;
 use tokio::time::{Instant, sleep, sleep_until};
 
 const REASON: &str = "dlq.reason";
@@ -285,9 +286,4 @@ fn text(record: &ConsumerRecord, key: &str) -> Option<String> {
 
 fn number(record: &ConsumerRecord, key: &str) -> Option<i64> {
     text(record, key)?.parse().ok()
-}
-
-fn now_ms() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    since.map_or(0, |since| since.as_millis() as i64)
 }

@@ -34,7 +34,6 @@ mod security;
 mod session;
 mod share;
 mod throttle;
-mod topic_partition;
 mod trace;
 mod versions;
 mod waits;
@@ -43,13 +42,15 @@ mod waits;
 /// crate, and not again with each crate that awaits it.
 pub(crate) use async_recursion::async_recursion as boxed;
 
+#[doc(hidden)]
+pub use admin::ResourceType as ResourceKind;
 pub use admin::{
     Admin, ApiRange, ClusterInfo, ConfigChange, ConfigEntry, ConfigExplained, ConfigResource,
     ConfigSource, DelegationToken, Election, Excerpt, ExportedCredential, Feature,
     GroupDescription, GroupGlance, GroupListing, GroupMember, MetadataQuorum, NameFilter,
     NamePattern, NewDelegationToken, NewTopic, Operation, PartitionContents, PartitionProducer,
     QueueRecords, QueueStatus, QuorumReplica, Quota, QuotaEntity, QuotaName, Reassignment,
-    ReplicaOnDisk, ResourceKind, Rule, RuleFilter, ScramCredential, ScramUser, ShareGroupProgress,
+    ReplicaOnDisk, ResourceType, Rule, RuleFilter, ScramCredential, ScramUser, ShareGroupProgress,
     StoredBatch, StreamsTask, TopicReader, TransactionDescription, TransactionFilters,
     TransactionListing,
 };
@@ -77,8 +78,8 @@ pub use security::{Sasl, ScramHash};
 #[cfg(feature = "tls")]
 pub use security::{TlsBuilder, TlsConfig};
 pub use share::{Acknowledgement, Job, ShareConfig, ShareConsumer, Verdict, Worker};
+pub use tidelog_proto_kafka::TopicPartition;
 pub use tidelog_records::Compression;
-pub use topic_partition::TopicPartition;
 pub use trace::{NotATraceparent, TraceContext};
 pub use waits::WaitHook;
 

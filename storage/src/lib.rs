@@ -7,7 +7,6 @@
 //!
 //! `unsafe` is here only, for mapping files and to name a system call, and in `cli/src/names.rs`.
 
-pub mod batch;
 pub mod blocks;
 pub mod defect;
 pub mod error;
@@ -15,7 +14,7 @@ pub mod ids;
 pub mod journal;
 pub mod log;
 
-pub use tidelog_records as compression;
+pub use tidelog_records::{self as compression, batch};
 
 // What the fuzzer checks names this crate as the fuzzer does.
 #[cfg(test)]

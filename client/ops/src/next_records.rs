@@ -5,7 +5,7 @@ use crate::{ends, queue};
 use tidelog_client::{
     Admin, ConsumerRecord, QueueRecords, Result, ShareGroupProgress, StartPosition,
 };
-use tidelog_values::date_time::now_ms;
+use tidelog_values::clock::now_ms;
 
 /// The header with the queue that a copy is for.
 const COPY_FOR: &str = "__dlq.redrive.group";

@@ -2,7 +2,8 @@
 
 use crate::Offsets;
 use tidelog_client::{Admin, Consumer, Result, StartPosition, TopicPartition};
-use tidelog_values::date_time::{self, now_ms};
+use tidelog_values::clock::now_ms;
+use tidelog_values::date_time;
 use tidelog_values::position::{Place, place};
 
 /// Offsets from here on, and below the next power of ten, are the milliseconds of the years 2001 to

@@ -1,13 +1,13 @@
 //! What topics hold, as far as their leaders tell it in time.
 
 use super::{Admin, topic_name};
+use crate::TopicPartition;
 use crate::boxed;
 use crate::cluster::Lane;
 use crate::consumer::Isolation;
 use crate::error::{Error, Result};
 use crate::metadata::TopicInfo;
 use crate::offsets::{self, Places, StartPosition};
-use crate::topic_partition::TopicPartition;
 use futures_util::future::join_all;
 use kafka_protocol::messages::DescribeLogDirsRequest;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;

@@ -1,9 +1,9 @@
 //! Elections that an operator asks for.
 
 use super::{Admin, text};
+use crate::TopicPartition;
 use crate::boxed;
 use crate::error::{Error, Result};
-use crate::topic_partition::TopicPartition;
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicName};
 use kafka_protocol::protocol::Request;

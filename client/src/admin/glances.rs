@@ -2,11 +2,11 @@
 
 use super::groups::{GroupDescription, GroupListing};
 use super::{Admin, text};
+use crate::TopicPartition;
 use crate::boxed;
 use crate::cluster::Lane;
 use crate::error::{Error, Result};
 use crate::group::CommittedOffset;
-use crate::topic_partition::TopicPartition;
 use futures_util::future::join_all;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;

@@ -1,12 +1,12 @@
 //! Records that one share group gets, and the others that read the topic do not.
 
 use super::{Admin, text};
+use crate::TopicPartition;
 use crate::batch::{self, BatchBuilder, ProducerMark};
 use crate::boxed;
 use crate::cluster::Lane;
 use crate::error::{Error, Result};
 use crate::record::{Header, Record};
-use crate::topic_partition::TopicPartition;
 use bytes::Bytes;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse, TopicName};

@@ -2,12 +2,12 @@
 
 use super::streams_groups::{self, StreamsTask};
 use super::{Admin, share_groups, text};
+use crate::TopicPartition;
 use crate::boxed;
 use crate::cluster::Lane;
 use crate::error::{Error, ErrorCode, Result};
 use crate::group::coordinator::{Coordinator, Kind};
 use crate::group::{CommittedOffset, Group, decode_assignment};
-use crate::topic_partition::TopicPartition;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,

@@ -45,7 +45,7 @@ pub use quotas::{Quota, QuotaEntity, QuotaName};
 pub use readers::TopicReader;
 pub use reassignments::Reassignment;
 pub use records::{Excerpt, StoredBatch};
-pub use rules::{NameFilter, NamePattern, Operation, ResourceKind, Rule, RuleFilter};
+pub use rules::{NameFilter, NamePattern, Operation, ResourceType, Rule, RuleFilter};
 pub use share_groups::{QueueRecords, QueueStatus, ShareGroupProgress};
 pub use streams_groups::StreamsTask;
 pub use tokens::{DelegationToken, NewDelegationToken};

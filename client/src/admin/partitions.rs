@@ -1,10 +1,10 @@
 //! What the brokers hold of partitions: deleting records, producers that write, bytes on disk.
 
 use super::{Admin, text};
+use crate::TopicPartition;
 use crate::boxed;
 use crate::cluster::Lane;
 use crate::error::{Error, Result};
-use crate::topic_partition::TopicPartition;
 use kafka_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };

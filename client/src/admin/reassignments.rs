@@ -1,9 +1,9 @@
 //! Partitions that move to other brokers (KIP-455).
 
 use super::{Admin, text};
+use crate::TopicPartition;
 use crate::boxed;
 use crate::error::{Error, Result};
-use crate::topic_partition::TopicPartition;
 use kafka_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };

@@ -2,13 +2,13 @@
 //! know, such as how their batch was compressed. Nothing is fetched ahead, and nothing waited for.
 
 use super::Admin;
+use crate::TopicPartition;
 use crate::batch::FetchedBatch;
 use crate::boxed;
 use crate::consumer::fetch::{self, Answer, FetchDone, Target};
 use crate::consumer::{ConsumerConfig, Isolation};
 use crate::error::{Error, Result};
 use crate::record::ConsumerRecord;
-use crate::topic_partition::TopicPartition;
 use futures_util::future::join_all;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;

@@ -9,100 +9,17 @@ use kafka_protocol::messages::delete_acls_response::DeleteAclsMatchingAcl;
 use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
 use kafka_protocol::protocol::StrBytes;
 use std::fmt;
+use tidelog_proto_kafka::acl::CLUSTER;
+pub use tidelog_proto_kafka::acl::{Operation, ResourceType};
 
 /// Everyone, every name, every address.
 const ANY: &str = "*";
-/// The name of the one resource that is a cluster.
-const CLUSTER: &str = "kafka-cluster";
 /// Kafka's number for "whichever it is", in every field of a filter that is a number.
 const WHICHEVER: i8 = 1;
 const LITERAL: i8 = 3;
 const PREFIXED: i8 = 4;
 const DENY: i8 = 2;
 const ALLOW: i8 = 3;
-
-macro_rules! numbered {
-    ($(#[$about:meta])* $name:ident { $($(#[$doc:meta])* $variant:ident = $number:literal,)* }) => {
-        $(#[$about])*
-        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        #[non_exhaustive]
-        pub enum $name {
-            $($(#[$doc])* $variant,)*
-            /// One that this client has no name for, by Kafka's number.
-            Other(i8),
-        }
-
-        impl $name {
-            /// The value with this number in Kafka's protocol.
-            pub fn of(number: i8) -> $name {
-                match number {
-                    $($number => $name::$variant,)*
-                    other => $name::Other(other),
-                }
-            }
-
-            /// Kafka's number of it.
-            pub fn number(self) -> i8 {
-                match self {
-                    $($name::$variant => $number,)*
-                    $name::Other(number) => number,
-                }
-            }
-        }
-    };
-}
-
-numbered! {
-    /// What is done to a resource (Kafka's `AclOperation`).
-    Operation {
-        /// Whatever can be done to it.
-        All = 2,
-        /// Read records, or read as a member of a group.
-        Read = 3,
-        /// Write records, or use a transactional id.
-        Write = 4,
-        /// Make topics.
-        Create = 5,
-        /// Delete it, or its records.
-        Delete = 6,
-        /// Change it: more partitions, say; of the cluster, rules and users as well.
-        Alter = 7,
-        /// See that it is there, and what it looks like.
-        Describe = 8,
-        /// What brokers do among themselves.
-        ClusterAction = 9,
-        /// See its settings.
-        DescribeConfigs = 10,
-        /// Change its settings.
-        AlterConfigs = 11,
-        /// Be an idempotent producer; who may write to any topic needs no rule for it.
-        IdempotentWrite = 12,
-        /// Make delegation tokens for that user.
-        CreateTokens = 13,
-        /// See the delegation tokens of that user.
-        DescribeTokens = 14,
-        /// Prepare transactions that another system ends (KIP-939).
-        TwoPhaseCommit = 15,
-    }
-}
-
-numbered! {
-    /// What something is done to (Kafka's `ResourceType`).
-    ResourceKind {
-        /// Topics, by their names.
-        Topic = 2,
-        /// Groups, by their ids.
-        Group = 3,
-        /// The cluster; its one name is `kafka-cluster`.
-        Cluster = 4,
-        /// Transactional ids.
-        TransactionalId = 5,
-        /// Delegation tokens, by their ids.
-        DelegationToken = 6,
-        /// Users, by their names.
-        User = 7,
-    }
-}
 
 /// Which names a rule is for.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -157,7 +74,7 @@ impl NamePattern {
 #[non_exhaustive]
 pub struct Rule {
     /// The kind of thing it is about.
-    pub kind: ResourceKind,
+    pub kind: ResourceType,
     /// The names it is about.
     pub names: NamePattern,
     /// `User:NAME`, compared letter by letter; `User:*` is everyone, `User:ANONYMOUS` who has not
@@ -173,7 +90,7 @@ pub struct Rule {
 
 impl Rule {
     /// That a user may do something, from every address.
-    pub fn allow(user: &str, operation: Operation, kind: ResourceKind, names: NamePattern) -> Rule {
+    pub fn allow(user: &str, operation: Operation, kind: ResourceType, names: NamePattern) -> Rule {
         Rule {
             kind,
             names,
@@ -187,7 +104,7 @@ impl Rule {
     /// That a user may do something to the cluster, from every address.
     pub fn allow_to_cluster(user: &str, operation: Operation) -> Rule {
         let name = NamePattern::Literal(CLUSTER.to_owned());
-        Rule::allow(user, operation, ResourceKind::Cluster, name)
+        Rule::allow(user, operation, ResourceType::Cluster, name)
     }
 
     /// The same for clients at that address only.
@@ -243,7 +160,7 @@ pub enum NameFilter {
 #[non_exhaustive]
 pub struct RuleFilter {
     /// The kind of thing they are about.
-    pub kind: Option<ResourceKind>,
+    pub kind: Option<ResourceType>,
     /// The names they are about.
     pub names: NameFilter,
     /// As [`Rule::principal`]; finds no rules for everyone beside those for a user.
@@ -281,7 +198,7 @@ impl RuleFilter {
             NameFilter::Covers(name) => (COVERING, Some(&**name)),
         };
         DeleteAclsFilter::default()
-            .with_resource_type_filter(self.kind.map_or(WHICHEVER, ResourceKind::number))
+            .with_resource_type_filter(self.kind.map_or(WHICHEVER, ResourceType::number))
             .with_resource_name_filter(name.map(text))
             .with_pattern_type_filter(pattern)
             .with_principal_filter(self.principal.as_deref().map(text))
@@ -297,7 +214,7 @@ fn permission(denies: bool) -> i8 {
 
 fn deleted(rule: DeleteAclsMatchingAcl) -> Result<Rule> {
     Ok(Rule {
-        kind: ResourceKind::of(rule.resource_type),
+        kind: ResourceType::of(rule.resource_type),
         names: NamePattern::of(rule.pattern_type, &rule.resource_name)?,
         principal: rule.principal.to_string(),
         host: rule.host.to_string(),
@@ -329,7 +246,7 @@ impl Admin {
             let mut rules = Vec::new();
             for resource in response.resources {
                 let names = NamePattern::of(resource.pattern_type, &resource.resource_name)?;
-                let kind = ResourceKind::of(resource.resource_type);
+                let kind = ResourceType::of(resource.resource_type);
                 rules.extend(resource.acls.into_iter().map(|acl| Rule {
                     kind,
                     names: names.clone(),
@@ -417,7 +334,7 @@ mod tests {
 
     fn read_orders() -> Rule {
         let names = NamePattern::Prefixed("orders".to_owned());
-        Rule::allow("ann", Operation::Read, ResourceKind::Topic, names)
+        Rule::allow("ann", Operation::Read, ResourceType::Topic, names)
     }
 
     #[tokio::test(start_paused = true)]

@@ -2,10 +2,10 @@
 
 use super::groups::{GroupDescription, GroupMember, in_order};
 use super::{Admin, text};
+use crate::TopicPartition;
 use crate::boxed;
 use crate::error::{Error, ErrorCode, Result};
 use crate::group::coordinator::{Coordinator, Kind};
-use crate::topic_partition::TopicPartition;
 use kafka_protocol::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
 use kafka_protocol::messages::{
     DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse, GroupId,

@@ -1,9 +1,9 @@
 //! Groups of Kafka Streams applications (KIP-1071).
 
 use super::groups::{GroupDescription, GroupMember, in_order};
+use crate::TopicPartition;
 use crate::error::{Error, ErrorCode, Result};
 use crate::group::coordinator::Coordinator;
-use crate::topic_partition::TopicPartition;
 use kafka_protocol::protocol::StrBytes;
 use std::fmt;
 use tidelog_proto_kafka::streams_group_describe::{

@@ -1,11 +1,11 @@
 //! Transactions: which there are, what they have written to, and their end by force.
 
 use super::{Admin, text};
+use crate::TopicPartition;
 use crate::boxed;
 use crate::cluster::Lane;
 use crate::error::{Error, Result};
 use crate::group::coordinator::{Coordinator, Kind};
-use crate::topic_partition::TopicPartition;
 use kafka_protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic,
 };

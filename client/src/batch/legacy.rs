@@ -10,11 +10,11 @@
 //! offsets count from where the set began when it was written (KIP-31).
 
 use super::{
-    CODEC_MASK, DamagedBatch, FetchedBatch, LENGTH_PREFIX_BYTES, LOG_APPEND_TIME, MAGIC_AT,
-    first_frame,
+    ATTRIBUTE_COMPRESSION, ATTRIBUTE_LOG_APPEND_TIME, DamagedBatch, FetchedBatch,
+    LENGTH_PREFIX_BYTES, MAGIC_AT, first_frame,
 };
+use crate::TopicPartition;
 use crate::record::ConsumerRecord;
-use crate::topic_partition::TopicPartition;
 use bytes::{Buf, Bytes};
 use crc_fast::{CrcAlgorithm, checksum};
 use tidelog_records::Compression;
@@ -56,10 +56,13 @@ impl Message {
         let attributes = i16::from(fields.get_i8());
         let cut = || damaged("it is too short for what is in it");
         let (known, timestamp_ms) = if magic == 0 {
-            (CODEC_MASK, NO_TIMESTAMP)
+            (ATTRIBUTE_COMPRESSION, NO_TIMESTAMP)
         } else {
             let timestamp_ms = fields.try_get_i64().map_err(|_| cut())?;
-            (CODEC_MASK | LOG_APPEND_TIME, timestamp_ms)
+            (
+                ATTRIBUTE_COMPRESSION | ATTRIBUTE_LOG_APPEND_TIME,
+                timestamp_ms,
+            )
         };
         Ok(Some(Message {
             offset,
@@ -72,7 +75,7 @@ impl Message {
     }
 
     fn is_compressed(&self) -> bool {
-        self.attributes & CODEC_MASK != 0
+        self.attributes & ATTRIBUTE_COMPRESSION != 0
     }
 }
 
@@ -162,7 +165,7 @@ pub(super) fn read(
     if base_offset < 0 {
         return Err(damaged("it begins before offset 0".to_owned()));
     }
-    let appended = compressed && batch.attributes & LOG_APPEND_TIME != 0;
+    let appended = compressed && batch.attributes & ATTRIBUTE_LOG_APPEND_TIME != 0;
     for message in messages {
         let offset = base_offset + message.offset;
         if offset < from {
@@ -186,7 +189,7 @@ pub(super) fn read(
 }
 
 fn decompress(batch: &FetchedBatch, max: usize) -> std::io::Result<Vec<u8>> {
-    match Compression::from_id(batch.attributes & CODEC_MASK) {
+    match Compression::from_id(batch.attributes & ATTRIBUTE_COMPRESSION) {
         Some(Compression::Lz4) if batch.magic == 0 => {
             Compression::Lz4.decompress(&with_right_checksum(&batch.records), max)
         }

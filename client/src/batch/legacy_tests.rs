@@ -5,7 +5,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::Index;
 
-const APPENDED: u8 = LOG_APPEND_TIME as u8;
+const APPENDED: u8 = ATTRIBUTE_LOG_APPEND_TIME as u8;
 
 /// A record with its offset and time.
 type Timed = (i64, i64, Option<Vec<u8>>, Option<Vec<u8>>);

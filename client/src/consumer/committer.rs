@@ -1,9 +1,9 @@
 //! Committing offsets for a group.
 
+use crate::TopicPartition;
 use crate::boxed;
 use crate::error::Result;
 use crate::group::{CommittedOffset, Group};
-use crate::topic_partition::TopicPartition;
 use std::collections::BTreeMap;
 
 /// Commits offsets for the group of the [`Consumer`](crate::Consumer) it is of, from anywhere;

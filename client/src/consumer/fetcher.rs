@@ -10,13 +10,13 @@
 use super::fetch::{self, Answer, FetchDone, Target};
 use super::trouble::{Failing, Trouble};
 use super::{ConsumerConfig, Fetched, Isolation, OffsetReset};
+use crate::TopicPartition;
 use crate::batch::{DamagedBatch, FetchedBatch};
 use crate::cluster::Cluster;
 use crate::error::{Error, ErrorCode, Result};
 use crate::offsets::{self, Places, StartPosition};
 use crate::record::ConsumerRecord;
 use crate::retry::Backoff;
-use crate::topic_partition::TopicPartition;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use std::collections::{BTreeMap, HashMap, VecDeque};

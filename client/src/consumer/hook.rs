@@ -1,7 +1,7 @@
 //! What a caller is told of rebalances.
 
 use super::Committer;
-use crate::topic_partition::TopicPartition;
+use crate::TopicPartition;
 use futures_util::future::BoxFuture;
 use std::fmt;
 

@@ -3,11 +3,11 @@
 
 use super::fetcher::Fetcher;
 use super::{Committer, Consumer, GroupConfig, OffsetReset, RebalanceHook};
+use crate::TopicPartition;
 use crate::boxed;
 use crate::error::{Error, Result};
 use crate::group::{ChangeKind, CommittedOffset, Group, Membership};
 use crate::offsets::StartPosition;
-use crate::topic_partition::TopicPartition;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -17,13 +17,13 @@ pub use committer::Committer;
 pub use config::{ConsumerConfig, GroupConfig, GroupProtocol, Isolation, OffsetReset};
 pub use hook::RebalanceHook;
 
+use crate::TopicPartition;
 use crate::boxed;
 use crate::cluster::Cluster;
 use crate::config::ClientConfig;
 use crate::error::{Error, Result};
 use crate::offsets::{self, StartPosition};
 use crate::record::ConsumerRecord;
-use crate::topic_partition::TopicPartition;
 use fetcher::Fetcher;
 use futures_util::stream::{self, Stream};
 use membership::Member;

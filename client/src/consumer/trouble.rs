@@ -4,9 +4,9 @@
 //! it comes back by itself, and the log says so meanwhile. One whose leader is there and refuses
 //! may stay so until someone looks after it: that is an error, once each call timeout.
 
+use crate::TopicPartition;
 use crate::config::ClientConfig;
 use crate::error::{Error, Result};
-use crate::topic_partition::TopicPartition;
 use crate::waits::Waits;
 use tokio::time::Instant;
 

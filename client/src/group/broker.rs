@@ -3,11 +3,11 @@
 
 use super::membership::{ChangeKind, Teller, Told};
 use super::offsets::Group;
+use crate::TopicPartition;
 use crate::cluster::Lane;
 use crate::consumer::GroupConfig;
 use crate::error::{Error, ErrorCode, Result};
 use crate::retry::Backoff;
-use crate::topic_partition::TopicPartition;
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use kafka_protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, TopicName,

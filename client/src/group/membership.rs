@@ -4,9 +4,9 @@
 use super::broker::BrokerMember;
 use super::classic::ClassicMember;
 use super::offsets::Group;
+use crate::TopicPartition;
 use crate::consumer::{GroupConfig, GroupProtocol};
 use crate::error::{Error, Result};
-use crate::topic_partition::TopicPartition;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::future::Future;

@@ -1,9 +1,9 @@
 //! How far a group has come: offsets committed and fetched at its coordinator.
 
 use super::coordinator::{Coordinator, Kind};
+use crate::TopicPartition;
 use crate::cluster::Cluster;
 use crate::error::{Error, ErrorCode, Result};
-use crate::topic_partition::TopicPartition;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };

@@ -2,7 +2,7 @@
 //! `ConsumerProtocolSubscription` and `ConsumerProtocolAssignment`, each after its version.
 
 use super::assign::{Assignor, MemberView};
-use crate::topic_partition::TopicPartition;
+use crate::TopicPartition;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::consumer_protocol_assignment::TopicPartition as AssignedTopic;
 use kafka_protocol::messages::consumer_protocol_subscription::TopicPartition as OwnedTopic;

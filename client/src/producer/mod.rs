@@ -33,7 +33,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use std::time::{SystemTime, UNIX_EPOCH};
+use tidelog_values::clock::now_ms;
 use tokio::task::JoinHandle;
 use transaction::Transactional;
 
@@ -263,11 +263,6 @@ pub struct Progress {
     pub first_error: Option<Error>,
     /// Records waiting or on their way.
     pub buffered_bytes: usize,
-}
-
-fn now_ms() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    since.map_or(0, |since| since.as_millis() as i64)
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 use super::*;
 use crate::ErrorCode;
+use crate::TopicPartition;
 use crate::batch::split_batches;
 use crate::mock::{self, Asked};
-use crate::topic_partition::TopicPartition;
 use crate::waits::tests::Heard;
 use bytes::{Buf, Bytes, BytesMut};
 use kafka_protocol::messages::find_coordinator_response::Coordinator;

@@ -7,6 +7,7 @@
 //! epoch; in the second (TV2, KIP-890) writing itself says so, and every end brings a new epoch.
 
 use super::{Delivery, Inner};
+use crate::TopicPartition;
 use crate::batch::ProducerMark;
 use crate::boxed;
 use crate::cluster::{Cluster, Lane};
@@ -14,7 +15,6 @@ use crate::consumer::Committer;
 use crate::error::{Error, ErrorCode, Result};
 use crate::group::coordinator::{Coordinator, Kind};
 use crate::record::Record;
-use crate::topic_partition::TopicPartition;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use kafka_protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,

@@ -1,10 +1,10 @@
 //! The records of an answer that are this member's, and what to say of the other offsets.
 
 use super::words::Word;
+use crate::TopicPartition;
 use crate::batch::{FetchedBatch, split_batches};
 use crate::error::{Error, Result};
 use crate::record::ConsumerRecord;
-use crate::topic_partition::TopicPartition;
 use bytes::Bytes;
 use tidelog_proto_kafka::share_fetch::AcquiredRecords;
 

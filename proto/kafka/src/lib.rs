@@ -11,8 +11,10 @@
 #[macro_use]
 mod table;
 
+pub mod acl;
 pub mod codec;
 pub mod layout;
+mod topic_partition;
 
 pub mod alter_share_group_offsets;
 pub mod api_versions;
@@ -47,6 +49,7 @@ pub use share_acknowledge::{ShareAcknowledgeRequest, ShareAcknowledgeResponse};
 pub use share_fetch::{ShareFetchRequest, ShareFetchResponse};
 pub use streams_group_describe::{StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
 pub use streams_group_heartbeat::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
+pub use topic_partition::TopicPartition;
 pub use txn_offset_commit::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 pub use write_txn_markers::WriteTxnMarkersRequest;
 

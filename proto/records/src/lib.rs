@@ -1,7 +1,6 @@
 //! The compression codecs of record batches, for clients and brokers.
 
-#![warn(missing_docs)]
-
+pub mod batch;
 mod decoder;
 mod lz4_frame;
 mod snappy;

@@ -3,7 +3,6 @@
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Milliseconds since 1970 of `YYYY-MM-DD`, or of `YYYY-MM-DDTHH:MM[:SS[.FFF]]` with `Z`, `+HH:MM`,
 /// `-HH:MM` or nothing behind it; a space does for the `T`. Nothing means UTC, as it does to
@@ -23,12 +22,6 @@ pub fn parse_ms(text: &str) -> Option<i64> {
 pub fn rfc3339(ms: i64) -> Option<String> {
     let instant = Timestamp::from_millisecond(ms).ok()?;
     Some(format!("{instant:.3}"))
-}
-
-/// Milliseconds since 1970.
-pub fn now_ms() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    since.map_or(0, |since| since.as_millis() as i64)
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@
 #![warn(missing_docs)]
 
 pub mod address;
+pub mod clock;
 #[cfg(feature = "date-time")]
 pub mod date_time;
 pub mod hosts;

@@ -114,7 +114,7 @@ impl Guard {
         *self.phase.lock()
     }
 
-    pub(super) fn enter(&self, phase: Phase) {
+    pub fn enter(&self, phase: Phase) {
         *self.phase.lock() = phase;
     }
 

@@ -32,11 +32,11 @@ impl CheckQueue {
     }
 
     /// Waits until a check has been requested since the last call.
-    pub(super) async fn filled(&self) {
+    pub async fn filled(&self) {
         self.filled.notified().await;
     }
 
-    pub(super) fn take(&self) -> Due {
+    pub fn take(&self) -> Due {
         std::mem::take(&mut self.due.lock())
     }
 }

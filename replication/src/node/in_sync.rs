@@ -14,6 +14,7 @@ use crate::group::leaders::LeaderInfo;
 use crate::ids::BrokerId;
 use crate::partition::Partition;
 use crate::partition::in_sync::FollowerProgress;
+use crate::partition::in_sync::Tracker;
 use crate::registry::NodeShared;
 use std::collections::BTreeSet;
 use std::sync::Arc;

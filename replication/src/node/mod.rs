@@ -19,7 +19,6 @@ mod start;
 
 use crate::config::{NodeConfig, PeerAddress};
 use crate::group::leaders::LeaderInfo;
-use crate::ids::METADATA_GROUP;
 use crate::registry::NodeShared;
 pub use metrics::NodeMetrics;
 pub(crate) use replicas::{malformed, start_group, take_recovered};

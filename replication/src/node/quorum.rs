@@ -11,7 +11,7 @@ use crate::node::Node;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use tidelog_values::clock::now_ms;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
@@ -176,12 +176,6 @@ impl Node {
             observers: members.learners.into_iter().map(replica).collect(),
         })
     }
-}
-
-/// Milliseconds since 1970.
-fn now_ms() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    since.unwrap_or(Duration::ZERO).as_millis() as i64
 }
 
 #[cfg(test)]

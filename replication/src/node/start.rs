@@ -19,6 +19,7 @@ use crate::leadership::{balance, detector, elections};
 use crate::rebuild;
 use crate::registry::NodeShared;
 use crate::registry::log_keeper;
+use crate::registry::rebuild_marker;
 use crate::registry::rebuild_marker::Rebuild;
 use crate::registry::rests;
 use crate::transport::{Handler, Identity, Timing, Transport, server};
@@ -110,7 +111,7 @@ impl Node {
         if shared.rebuild.is_active() {
             let (shared, metadata) = (shared.clone(), metadata.clone());
             tokio::spawn(rebuild::run(shared.clone(), metadata, stopped.clone()));
-            tokio::spawn(rebuild::watch_end(shared, stopped.clone()));
+            tokio::spawn(rebuild_marker::watch_end(shared, stopped.clone()));
         }
         tokio::spawn(detector::heartbeats(shared.clone(), stopped.clone()));
         tokio::spawn(elections::elections(shared.clone(), stopped.clone()));
@@ -236,7 +237,7 @@ async fn open_journal(
              and there is no other broker to rebuild them from"
         )));
     }
-    rebuild::begin(&config.data_dir, &damage.to_string())?;
+    rebuild_marker::begin(&config.data_dir, &damage.to_string())?;
     Box::pin(open_journal(host, config)).await
 }
 

@@ -21,10 +21,13 @@ mod barrier;
 mod join;
 mod requests;
 
+#[cfg(test)]
 pub use crate::group::guard::{Phase, Request};
+#[cfg(test)]
 pub use crate::group::survey::{Conclusion, Known, Survey};
 #[cfg(test)]
 pub use barrier::Barrier;
+#[cfg(test)]
 pub use join::floor_of;
 
 use crate::group::Group;

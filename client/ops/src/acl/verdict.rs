@@ -4,7 +4,7 @@
 use crate::acl::words::{sentence, thing, user};
 use std::net::IpAddr;
 use tidelog_client::{
-    Admin, ConfigResource, Error, ErrorCode, NamePattern, Operation, ResourceKind, Result, Rule,
+    Admin, ConfigResource, Error, ErrorCode, NamePattern, Operation, ResourceType, Result, Rule,
     RuleFilter,
 };
 use tidelog_values::hosts;
@@ -27,7 +27,7 @@ pub struct Asked<'a> {
     pub principal: &'a str,
     pub host: Option<IpAddr>,
     pub operation: Operation,
-    pub kind: ResourceKind,
+    pub kind: ResourceType,
     pub name: &'a str,
 }
 
@@ -162,20 +162,8 @@ impl Asked<'_> {
         let is_theirs = rule.principal == "User:*" || rule.principal == self.principal;
         let is_host = rule.host == "*"
             || (self.host).is_some_and(|host| hosts::covers(&rule.host, host.to_canonical()));
-        let is_said = rule.operation == self.operation
-            || rule.operation == Operation::All
-            || (!rule.denies && implies(rule.operation, self.operation));
+        let is_said = rule.operation.covers(self.operation, rule.denies);
         is_theirs && is_host && is_said
-    }
-}
-
-/// Whether a rule that allows one operation allows the other as well.
-fn implies(allowed: Operation, asked: Operation) -> bool {
-    use Operation::{Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
-    match asked {
-        Describe => matches!(allowed, Read | Write | Delete | Alter),
-        DescribeConfigs => allowed == AlterConfigs,
-        _ => false,
     }
 }
 
@@ -189,7 +177,7 @@ mod tests {
             Some(_) => NamePattern::Prefixed(name.to_owned()),
             None => NamePattern::Literal(name.to_owned()),
         };
-        Rule::allow(user, operation, ResourceKind::Topic, pattern)
+        Rule::allow(user, operation, ResourceType::Topic, pattern)
     }
 
     #[test]
@@ -209,7 +197,7 @@ mod tests {
                 principal: &format!("User:{user}"),
                 host: host.and_then(|host| host.parse().ok()),
                 operation,
-                kind: ResourceKind::Topic,
+                kind: ResourceType::Topic,
                 name,
             };
             let verdict = known.decide(&asked);
@@ -290,7 +278,7 @@ mod tests {
             principal: "User:x",
             host: None,
             operation: Read,
-            kind: ResourceKind::Topic,
+            kind: ResourceType::Topic,
             name: "t",
         };
         assert!(open.allows(&open.decide(&asked)));

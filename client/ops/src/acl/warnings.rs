@@ -125,14 +125,14 @@ fn other_orders(rules: &[Rule], known: &[Rule]) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tidelog_client::{Operation, ResourceKind};
+    use tidelog_client::{Operation, ResourceType};
 
     fn rule(user: &str, pattern: &str) -> Rule {
         let pattern = match pattern.strip_suffix("..") {
             Some(beginning) => NamePattern::Prefixed(beginning.to_owned()),
             None => NamePattern::Literal(pattern.to_owned()),
         };
-        Rule::allow(user, Operation::Read, ResourceKind::Topic, pattern)
+        Rule::allow(user, Operation::Read, ResourceType::Topic, pattern)
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Rights in words: as options, and in sentences.
 
 use std::net::IpAddr;
-use tidelog_client::{NamePattern, Operation, ResourceKind, Rule};
+use tidelog_client::{NamePattern, Operation, ResourceType, Rule};
 use tidelog_values::hosts;
 
 /// What can be done: the word of the option, and the same in a sentence, with a name behind it.
@@ -48,9 +48,9 @@ pub const OPERATIONS: &[(Operation, &str, &str)] = &[
 
 /// Things that rights are about: the word of the option, the same in a sentence, and what can be
 /// done to them beside [`Operation::All`].
-pub const KINDS: &[(ResourceKind, &str, &str, &[Operation])] = &[
+pub const KINDS: &[(ResourceType, &str, &str, &[Operation])] = &[
     (
-        ResourceKind::Topic,
+        ResourceType::Topic,
         "topic",
         "topic",
         &[
@@ -65,7 +65,7 @@ pub const KINDS: &[(ResourceKind, &str, &str, &[Operation])] = &[
         ],
     ),
     (
-        ResourceKind::Group,
+        ResourceType::Group,
         "group",
         "group",
         &[
@@ -77,7 +77,7 @@ pub const KINDS: &[(ResourceKind, &str, &str, &[Operation])] = &[
         ],
     ),
     (
-        ResourceKind::Cluster,
+        ResourceType::Cluster,
         "cluster",
         "the cluster",
         &[
@@ -91,7 +91,7 @@ pub const KINDS: &[(ResourceKind, &str, &str, &[Operation])] = &[
         ],
     ),
     (
-        ResourceKind::TransactionalId,
+        ResourceType::TransactionalId,
         "transactional-id",
         "transactional id",
         &[
@@ -101,13 +101,13 @@ pub const KINDS: &[(ResourceKind, &str, &str, &[Operation])] = &[
         ],
     ),
     (
-        ResourceKind::DelegationToken,
+        ResourceType::DelegationToken,
         "token",
         "token",
         &[Operation::Describe],
     ),
     (
-        ResourceKind::User,
+        ResourceType::User,
         "of-user",
         "user",
         &[Operation::CreateTokens, Operation::DescribeTokens],
@@ -122,18 +122,18 @@ pub fn option(operation: Operation) -> &'static str {
 }
 
 /// The word of a thing's option.
-pub fn option_of(kind: ResourceKind) -> &'static str {
+pub fn option_of(kind: ResourceType) -> &'static str {
     let found = KINDS.iter().find(|(known, ..)| *known == kind);
     found.map_or("unknown", |(_, option, ..)| option)
 }
 
-pub fn word(kind: ResourceKind) -> &'static str {
+pub fn word(kind: ResourceType) -> &'static str {
     let found = KINDS.iter().find(|(known, ..)| *known == kind);
     found.map_or("unknown", |(_, _, word, _)| word)
 }
 
 /// What can be done to such a thing.
-pub fn operations(kind: ResourceKind) -> &'static [Operation] {
+pub fn operations(kind: ResourceType) -> &'static [Operation] {
     let found = KINDS.iter().find(|(known, ..)| *known == kind);
     found.map_or(&[], |(.., operations)| operations)
 }
@@ -145,7 +145,7 @@ pub fn operation_called(name: &str) -> Option<Operation> {
 }
 
 /// The kind of thing that Kafka calls so.
-pub fn kind_called(name: &str) -> Option<ResourceKind> {
+pub fn kind_called(name: &str) -> Option<ResourceType> {
     let mut all = KINDS.iter().map(|(kind, ..)| *kind);
     all.find(|kind| format!("{kind:?}") == name)
 }
@@ -182,10 +182,10 @@ pub fn host(text: &str) -> Result<String, String> {
 }
 
 /// A thing with its name: `topic orders-*`.
-pub fn thing(kind: ResourceKind, pattern: &NamePattern) -> String {
+pub fn thing(kind: ResourceType, pattern: &NamePattern) -> String {
     let word = word(kind);
     match pattern {
-        _ if kind == ResourceKind::Cluster => word.to_owned(),
+        _ if kind == ResourceType::Cluster => word.to_owned(),
         NamePattern::Literal(name) if name == "*" => format!("every {word}"),
         _ => format!("{word} {}", names(pattern)),
     }
@@ -197,9 +197,9 @@ pub fn user(principal: &str) -> &str {
 }
 
 /// The same without signs: `topics that begin with orders-`.
-pub fn things(kind: ResourceKind, pattern: &NamePattern) -> String {
+pub fn things(kind: ResourceType, pattern: &NamePattern) -> String {
     match pattern {
-        NamePattern::Prefixed(beginning) if kind != ResourceKind::Cluster => {
+        NamePattern::Prefixed(beginning) if kind != ResourceType::Cluster => {
             format!("{}s that begin with {beginning}", word(kind))
         }
         _ => thing(kind, pattern),
@@ -263,9 +263,9 @@ pub fn quoted(word: &str) -> String {
 }
 
 /// The command that gives a right.
-pub fn command(user: &str, operation: Operation, kind: ResourceKind, name: &str) -> String {
+pub fn command(user: &str, operation: Operation, kind: ResourceType, name: &str) -> String {
     let thing = match kind {
-        ResourceKind::Cluster => "--cluster".to_owned(),
+        ResourceType::Cluster => "--cluster".to_owned(),
         _ => format!("--{} {}", option_of(kind), quoted(name)),
     };
     let (user, operation) = (quoted(user), option(operation));
@@ -276,7 +276,7 @@ pub fn command(user: &str, operation: Operation, kind: ResourceKind, name: &str)
 pub fn removal(rule: &Rule) -> String {
     let who = quoted(user(&rule.principal));
     let thing = match rule.kind {
-        ResourceKind::Cluster => "--cluster".to_owned(),
+        ResourceType::Cluster => "--cluster".to_owned(),
         kind => format!("--{} {}", option_of(kind), quoted(&names(&rule.names))),
     };
     let deny = if rule.denies { " --deny" } else { "" };
@@ -295,7 +295,7 @@ mod tests {
     #[test]
     fn rules_read_as_people_say_them() {
         let orders = NamePattern::Prefixed("orders-".to_owned());
-        let rule = Rule::allow("ann", Operation::Write, ResourceKind::Topic, orders);
+        let rule = Rule::allow("ann", Operation::Write, ResourceType::Topic, orders);
         assert_eq!(sentence(&rule), "ann may write to topic orders-*");
         let plain = "ann may write to topics that begin with orders-";
         assert_eq!(plain_sentence(&rule), plain);
@@ -337,13 +337,13 @@ mod tests {
         let told = command(
             "CN=ann,O=It's",
             Operation::Read,
-            ResourceKind::Group,
+            ResourceType::Group,
             "shop",
         );
         let expected = r"tidelog acl add --user 'CN=ann,O=It'\''s' --group shop --read";
         assert_eq!(told, expected);
         let pattern = NamePattern::Prefixed("a".to_owned());
-        let rule = Rule::allow("*", Operation::Read, ResourceKind::Topic, pattern).denied();
+        let rule = Rule::allow("*", Operation::Read, ResourceType::Topic, pattern).denied();
         let expected = "tidelog acl remove --user '*' --topic 'a*' --read --deny";
         assert_eq!(removal(&rule), expected);
         let from_one = removal(&rule.from_host("10.0.0.1"));

@@ -5,7 +5,7 @@ mod range;
 mod round_robin;
 mod sticky;
 
-use crate::topic_partition::TopicPartition;
+use crate::TopicPartition;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 

@@ -1,7 +1,7 @@
 //! Runs of partitions, topic by topic (Kafka's `RangeAssignor` without racks).
 
 use super::{Assignment, MemberView, nothing_for, ranked};
-use crate::topic_partition::TopicPartition;
+use crate::TopicPartition;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! Partitions dealt out like cards (Kafka's `RoundRobinAssignor`).
 
 use super::{Assignment, MemberView, nothing_for, ranked};
-use crate::topic_partition::TopicPartition;
+use crate::TopicPartition;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -7,7 +7,7 @@
 //! the same topics, chains have one link.
 
 use super::{Assignment, MemberView, nothing_for, ranked};
-use crate::topic_partition::TopicPartition;
+use crate::TopicPartition;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 

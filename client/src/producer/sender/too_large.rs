@@ -3,11 +3,11 @@
 //! had, so that what follows goes on from them.
 
 use super::{Event, Sender, cannot_compress};
+use crate::TopicPartition;
 use crate::batch::{BatchBuilder, ClosedBatch, DamagedBatch, size_bound, split_batches};
 use crate::error::Error;
 use crate::producer::slot::{Batch, BatchId, Payload};
 use crate::record::Record;
-use crate::topic_partition::TopicPartition;
 use bytes::Bytes;
 use std::io;
 use tidelog_records::Compression;

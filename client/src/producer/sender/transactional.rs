@@ -1,8 +1,8 @@
 //! What the sending task does otherwise for transactions.
 
 use super::{Event, Sender};
+use crate::TopicPartition;
 use crate::error::{Error, Result};
-use crate::topic_partition::TopicPartition;
 
 impl Sender {
     /// Takes over a new producer id or epoch: everything before is settled, so all partitions

@@ -2,7 +2,6 @@
 //! commit or abort and whose value names the coordinator that decided.
 
 use super::{BatchBuilder, BatchError, TransactionMark, for_each_record};
-use crate::ids::ProducerId;
 use bytes::Bytes;
 
 const TYPE_ABORT: i16 = 0;
@@ -36,7 +35,7 @@ impl EndTxnMarker {
 
     /// A control batch as a producer's batch would come: offset and leader epoch are set when it is
     /// applied.
-    pub fn batch(self, producer_id: ProducerId, producer_epoch: i16, timestamp_ms: i64) -> Bytes {
+    pub fn batch(self, producer_id: i64, producer_epoch: i16, timestamp_ms: i64) -> Bytes {
         let mark = TransactionMark {
             producer_id,
             producer_epoch,

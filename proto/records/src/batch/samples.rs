@@ -1,7 +1,7 @@
 //! Record batches for tests, made from the description of the format alone.
 
 use super::{HEADER_BYTES, LENGTH_PREFIX_BYTES, batch_crc};
-use crate::compression::Compression;
+use crate::Compression;
 use bytes::Bytes;
 
 /// Timestamp, key and value.

@@ -5,7 +5,7 @@
 
 use super::stream::{RecordStream, read_varint};
 use super::{BatchError, BatchHeader};
-use crate::compression::Framing;
+use crate::Framing;
 
 /// The fields of a record that a topic's settings restrict.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

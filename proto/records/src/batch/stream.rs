@@ -1,7 +1,7 @@
 //! Reads the bytes of a batch's records while they are decompressed.
 
 use super::{BatchError, BatchHeader, HEADER_BYTES};
-use crate::compression::{Decoder, Framing};
+use crate::{Decoder, Framing};
 use std::io;
 
 /// The records of one batch, from a position on.

@@ -4,12 +4,12 @@
 //! As in Kafka, a batch keeps its base offset, last offset and base sequence whatever becomes of
 //! its records, so that offsets and producers' sequences can still be told from what is left.
 
+use super::encode::put_varint;
 use super::{
     ATTRIBUTE_COMPRESSION, ATTRIBUTE_CONTROL, ATTRIBUTE_DELETE_HORIZON, ATTRIBUTE_LOG_APPEND_TIME,
-    ATTRIBUTE_TRANSACTIONAL, BatchError, BatchHeader, HEADER_BYTES, LENGTH_PREFIX_BYTES,
-    UNCOMPRESSED_MAX, Varints, batch_crc,
+    ATTRIBUTE_TRANSACTIONAL, BatchError, BatchHeader, HEADER_BYTES, UNCOMPRESSED_MAX, Varints,
 };
-use crate::compression::Compression;
+use crate::Compression;
 use std::borrow::Cow;
 
 /// One record as its batch holds it.
@@ -180,18 +180,9 @@ pub fn without_records(header: &BatchHeader) -> Vec<u8> {
 pub fn filler(base_offset: i64, last_offset: i64, leader_epoch: i32) -> Vec<u8> {
     let header = BatchHeader {
         base_offset,
-        batch_length: 0,
         leader_epoch,
-        magic: 2,
-        crc: 0,
-        attributes: 0,
         last_offset_delta: (last_offset - base_offset) as i32,
-        base_timestamp: -1,
-        max_timestamp: -1,
-        producer_id: -1,
-        producer_epoch: -1,
-        base_sequence: -1,
-        record_count: 0,
+        ..BatchHeader::EMPTY
     };
     encode(header, &[])
 }
@@ -203,15 +194,6 @@ fn put_shifted(record: &RecordSlice<'_>, timestamp_delta: i64, out: &mut Vec<u8>
     out.push(record.attributes);
     out.extend_from_slice(&delta);
     out.extend_from_slice(record.tail);
-}
-
-fn put_varint(value: i64, out: &mut Vec<u8>) {
-    let mut rest = (value << 1 ^ value >> 63) as u64;
-    while rest >= 0x80 {
-        out.push(rest as u8 | 0x80);
-        rest >>= 7;
-    }
-    out.push(rest as u8);
 }
 
 fn assemble(
@@ -231,23 +213,7 @@ fn assemble(
 
 /// The bytes of a batch; length and checksum are set here.
 fn encode(header: BatchHeader, body: &[u8]) -> Vec<u8> {
-    let length = (HEADER_BYTES - LENGTH_PREFIX_BYTES + body.len()) as i32;
-    let mut out = Vec::with_capacity(HEADER_BYTES + body.len());
-    out.extend_from_slice(&header.base_offset.to_be_bytes());
-    out.extend_from_slice(&length.to_be_bytes());
-    out.extend_from_slice(&header.leader_epoch.to_be_bytes());
-    out.push(header.magic as u8);
-    out.extend_from_slice(&[0; 4]);
-    out.extend_from_slice(&header.attributes.to_be_bytes());
-    out.extend_from_slice(&header.last_offset_delta.to_be_bytes());
-    out.extend_from_slice(&header.base_timestamp.to_be_bytes());
-    out.extend_from_slice(&header.max_timestamp.to_be_bytes());
-    out.extend_from_slice(&header.producer_id.to_be_bytes());
-    out.extend_from_slice(&header.producer_epoch.to_be_bytes());
-    out.extend_from_slice(&header.base_sequence.to_be_bytes());
-    out.extend_from_slice(&header.record_count.to_be_bytes());
-    out.extend_from_slice(body);
-    let crc = batch_crc(&out);
-    out[17..21].copy_from_slice(&crc.to_be_bytes());
+    let mut out = [&[0; HEADER_BYTES], body].concat();
+    header.write_to(&mut out);
     out
 }

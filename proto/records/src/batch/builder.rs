@@ -1,8 +1,8 @@
 //! Makes uncompressed record batches: what a broker itself writes to internal topics.
 
 use super::{
-    ATTRIBUTE_CONTROL, ATTRIBUTE_TRANSACTIONAL, CRC_START, HEADER_BYTES, LENGTH_PREFIX_BYTES,
-    RecordHeader, batch_crc,
+    ATTRIBUTE_CONTROL, ATTRIBUTE_TRANSACTIONAL, BatchHeader, HEADER_BYTES, RecordFields,
+    RecordHeader,
 };
 use bytes::Bytes;
 
@@ -18,7 +18,7 @@ pub struct TransactionMark {
 /// A batch under construction. Records get the offsets from the base offset on, in order.
 pub struct BatchBuilder {
     bytes: Vec<u8>,
-    count: i32,
+    header: BatchHeader,
 }
 
 impl BatchBuilder {
@@ -38,21 +38,19 @@ impl BatchBuilder {
         let (producer_id, producer_epoch) =
             transaction.map_or((-1, -1), |t| (t.producer_id, t.producer_epoch));
         let mut bytes = Vec::with_capacity(256);
-        bytes.extend_from_slice(&base_offset.to_be_bytes());
-        bytes.extend_from_slice(&[0; 4]);
-        bytes.extend_from_slice(&leader_epoch.to_be_bytes());
-        bytes.push(2);
-        bytes.extend_from_slice(&[0; 4]);
-        bytes.extend_from_slice(&attributes.to_be_bytes());
-        bytes.extend_from_slice(&[0; 4]);
-        bytes.extend_from_slice(&timestamp_ms.to_be_bytes());
-        bytes.extend_from_slice(&timestamp_ms.to_be_bytes());
-        bytes.extend_from_slice(&producer_id.to_be_bytes());
-        bytes.extend_from_slice(&producer_epoch.to_be_bytes());
+        bytes.resize(HEADER_BYTES, 0);
         // No sequence: the broker's own batches are not deduplicated.
-        bytes.extend_from_slice(&(-1_i32).to_be_bytes());
-        bytes.extend_from_slice(&[0; 4]);
-        BatchBuilder { bytes, count: 0 }
+        let header = BatchHeader {
+            base_offset,
+            leader_epoch,
+            attributes,
+            base_timestamp: timestamp_ms,
+            max_timestamp: timestamp_ms,
+            producer_id,
+            producer_epoch,
+            ..BatchHeader::EMPTY
+        };
+        BatchBuilder { bytes, header }
     }
 
     /// Adds a record; a value of `None` is a tombstone.
@@ -67,22 +65,16 @@ impl BatchBuilder {
         value: Option<&[u8]>,
         headers: &[RecordHeader<'_>],
     ) {
-        let [key_bytes, value_bytes] = [key, value].map(|part| part.map_or(0, <[u8]>::len));
-        let mut record = Vec::with_capacity(key_bytes + value_bytes + 16);
-        // No attributes, and the batch's own timestamp.
-        record.push(0);
-        put_varint(0, &mut record);
-        put_varint(i64::from(self.count), &mut record);
-        put_nullable(key, &mut record);
-        put_nullable(value, &mut record);
-        put_varint(headers.len() as i64, &mut record);
-        for (name, value) in headers {
-            put_nullable(Some(name), &mut record);
-            put_nullable(*value, &mut record);
-        }
-        put_varint(record.len() as i64, &mut self.bytes);
-        self.bytes.extend_from_slice(&record);
-        self.count += 1;
+        let record = RecordFields {
+            timestamp_delta: 0,
+            offset_delta: self.header.record_count.into(),
+            key,
+            value,
+            headers: headers.iter().copied(),
+        };
+        record.write_to(&mut self.bytes);
+        self.header.record_count += 1;
+        self.header.last_offset_delta += 1;
     }
 
     /// Bytes so far.
@@ -92,37 +84,18 @@ impl BatchBuilder {
 
     /// Records so far.
     pub fn records(&self) -> i32 {
-        self.count
+        self.header.record_count
     }
 
     pub fn is_empty(&self) -> bool {
-        self.count == 0
+        self.header.record_count == 0
     }
 
     /// The batch. It holds at least one record, as every batch in a log does.
     pub fn finish(mut self) -> Bytes {
-        let length = (self.bytes.len() - LENGTH_PREFIX_BYTES) as i32;
-        self.bytes[8..12].copy_from_slice(&length.to_be_bytes());
-        self.bytes[23..27].copy_from_slice(&(self.count - 1).to_be_bytes());
-        self.bytes[HEADER_BYTES - 4..HEADER_BYTES].copy_from_slice(&self.count.to_be_bytes());
-        let crc = batch_crc(&self.bytes);
-        self.bytes[CRC_START - 4..CRC_START].copy_from_slice(&crc.to_be_bytes());
+        self.header.write_to(&mut self.bytes);
         Bytes::from(self.bytes)
     }
-}
-
-fn put_nullable(bytes: Option<&[u8]>, out: &mut Vec<u8>) {
-    put_varint(bytes.map_or(-1, |bytes| bytes.len() as i64), out);
-    out.extend_from_slice(bytes.unwrap_or_default());
-}
-
-fn put_varint(value: i64, out: &mut Vec<u8>) {
-    let mut rest = ((value << 1) ^ (value >> 63)) as u64;
-    while rest >= 0x80 {
-        out.push(rest as u8 | 0x80);
-        rest >>= 7;
-    }
-    out.push(rest as u8);
 }
 
 #[cfg(test)]

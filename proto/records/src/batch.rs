@@ -5,14 +5,16 @@
 
 mod builder;
 mod control;
+mod encode;
 mod stream;
 mod validation;
 
 pub use builder::{BatchBuilder, TransactionMark};
 pub use control::EndTxnMarker;
+pub use encode::{RecordFields, get_varint};
 pub use validation::{RecordSummary, ValidatedRecords, validate_records};
 
-use crate::compression::{Compression, Framing};
+use crate::{Compression, Framing};
 use crc_fast::CrcAlgorithm;
 use stream::RecordStream;
 
@@ -28,13 +30,13 @@ const RECORD_BYTES_MIN: usize = 7;
 /// The largest decompressed size of a batch that the broker reads.
 pub const UNCOMPRESSED_MAX: usize = 256 * 1024 * 1024;
 
-const ATTRIBUTE_COMPRESSION: i16 = 0x07;
-const ATTRIBUTE_LOG_APPEND_TIME: i16 = 0x08;
-const ATTRIBUTE_TRANSACTIONAL: i16 = 0x10;
-const ATTRIBUTE_CONTROL: i16 = 0x20;
-const ATTRIBUTE_DELETE_HORIZON: i16 = 0x40;
+pub const ATTRIBUTE_COMPRESSION: i16 = 0x07;
+pub const ATTRIBUTE_LOG_APPEND_TIME: i16 = 0x08;
+pub const ATTRIBUTE_TRANSACTIONAL: i16 = 0x10;
+pub const ATTRIBUTE_CONTROL: i16 = 0x20;
+pub const ATTRIBUTE_DELETE_HORIZON: i16 = 0x40;
 /// Tidelog's own; others take no notice of it.
-const ATTRIBUTE_FOR_ONE_GROUP: i16 = 0x100;
+pub const ATTRIBUTE_FOR_ONE_GROUP: i16 = 0x100;
 
 /// Why bytes are not an acceptable batch; each maps to one Kafka error code.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -91,6 +93,7 @@ impl BatchHeader {
     ///
     /// # Errors
     /// [`BatchError::Corrupt`] or [`BatchError::Magic`].
+    #[inline]
     pub fn parse(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
         if bytes.len() < HEADER_BYTES {
             return Err(BatchError::Corrupt(format!(
@@ -368,15 +371,7 @@ impl<'a> Varints<'a> {
 
     /// A zig-zag variable-length integer.
     fn varint(&mut self) -> Option<i64> {
-        let mut value = 0_u64;
-        for shift in (0..64).step_by(7) {
-            let byte = self.take(1)?[0];
-            value |= u64::from(byte & 0x7f) << shift;
-            if byte & 0x80 == 0 {
-                return Some((value >> 1) as i64 ^ -((value & 1) as i64));
-            }
-        }
-        None
+        get_varint(&mut self.0)
     }
 
     fn nullable(&mut self) -> Option<Option<&'a [u8]>> {
@@ -407,7 +402,7 @@ impl<'a> Varints<'a> {
 }
 
 pub mod rebuild;
-#[cfg(test)]
-pub(crate) mod samples;
+#[cfg(any(test, feature = "samples"))]
+pub mod samples;
 #[cfg(test)]
 mod tests;

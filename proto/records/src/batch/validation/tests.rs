@@ -1,7 +1,7 @@
 use super::*;
+use crate::Compression;
 use crate::batch::samples::{Sample, compress, compress_xerial};
 use crate::batch::{HEADER_BYTES, for_each_record, rebuild};
-use crate::compression::Compression;
 use bytes::Bytes;
 use proptest::prelude::*;
 
