@@ -3,7 +3,6 @@
 use super::load::{self, Loaded};
 use super::runtime::{Call, Coordinator, Slot};
 use super::{Effects, Shard, Token, Turn, batches};
-use crate::clock::now_ms;
 use crate::cluster::Cluster;
 use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::{FuturesOrdered, StreamExt as _};
@@ -11,6 +10,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_replication::{Partition, Role};
+use tidelog_values::clock::now_ms;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::Instant;
 

@@ -5,7 +5,7 @@ use crate::cluster::Cluster;
 use crate::config::table::FixedValues;
 use crate::controller::changes::{NewTopic, create_topic};
 use crate::metadata::{MetadataImage, Topic};
-use crate::topic_name::{CONSUMER_OFFSETS, TRANSACTION_STATE};
+use crate::topic_name::TRANSACTION_STATE;
 use kafka_protocol::error::ResponseError;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -121,7 +121,10 @@ mod tests {
             transaction_state_log_num_partitions: 5,
             ..FixedValues::default()
         };
-        assert_eq!(layout(&fixed, CONSUMER_OFFSETS), (16, 1, 104_857_600));
+        assert_eq!(
+            layout(&fixed, crate::topic_name::CONSUMER_OFFSETS),
+            (16, 1, 104_857_600)
+        );
         assert_eq!(layout(&fixed, TRANSACTION_STATE), (5, 3, 104_857_600));
     }
 

@@ -12,6 +12,7 @@ mod commits;
 pub mod consumer;
 mod listing;
 mod migrate;
+mod modern;
 pub mod offsets;
 pub mod protocol;
 pub mod records;

@@ -98,7 +98,11 @@ pub trait Protocol {
     }
 
     /// Timers that are of no use without the group.
-    fn timers(&self, id: &str) -> Vec<Timer>;
+    fn timers(&self, id: &str) -> Vec<Timer> {
+        vec![Timer::Members {
+            group: id.to_owned(),
+        }]
+    }
 
     /// What makes a replay forget the group, if the log knows it.
     fn tombstones(&self, id: &str) -> Vec<NewRecord>;

@@ -7,7 +7,6 @@
 
 use super::TransactionShard;
 use super::{Answer, Ended, Request};
-use crate::clock::now_ms;
 use crate::cluster::Cluster;
 use crate::coordinator::Coordinator;
 use crate::coordinator::group::GroupShard;
@@ -22,6 +21,7 @@ use std::time::Duration;
 use tidelog_replication::{BrokerId, ProposeError};
 use tidelog_storage::batch::EndTxnMarker;
 use tidelog_storage::log::ProducerRejection;
+use tidelog_values::clock::now_ms;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 

@@ -71,7 +71,7 @@ impl ConsumerGroup {
         let version = embedded::version(metadata);
         let assignment =
             embedded::encode_assignment(version, &member.current.partitions(), &cx.turn.image);
-        self.timers.entry(id.clone()).or_default().sync = None;
+        self.timers.of(&id).sync = None;
         self.renew_session(&id, cx.turn.clock_ms, cx.settings);
         Ok(assignment)
     }
@@ -158,7 +158,7 @@ impl ConsumerGroup {
     /// told.
     fn await_join(&mut self, id: &str, cx: Context<'_>, timeout_ms: i32) {
         let deadline = cx.turn.clock_ms + i64::from(timeout_ms);
-        let timers = self.timers.entry(id.to_owned()).or_default();
+        let timers = self.timers.of(id);
         timers.join.get_or_insert(deadline);
     }
 

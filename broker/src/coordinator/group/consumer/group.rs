@@ -5,7 +5,7 @@ use super::member::Member;
 use super::partitions::{Partitions, holds};
 use super::records::{Change, ResolvedRegex};
 use super::sight::Sight;
-use super::timers::Timers;
+use crate::coordinator::group::modern::timers::MemberTimers;
 use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
@@ -48,7 +48,7 @@ pub struct ConsumerGroup {
     pub(super) regexes: BTreeMap<String, ResolvedRegex>,
 
     // Not durable.
-    pub(super) timers: BTreeMap<String, Timers>,
+    pub(super) timers: MemberTimers,
     /// Of members that have been heard and may not know of all topics.
     pub(super) sights: BTreeMap<String, Sight>,
     /// The metadata that the subscriptions were last checked against.
@@ -110,7 +110,7 @@ impl ConsumerGroup {
     #[cfg(test)]
     pub fn durable(&self) -> ConsumerGroup {
         ConsumerGroup {
-            timers: BTreeMap::new(),
+            timers: MemberTimers::default(),
             sights: BTreeMap::new(),
             checked_index: None,
             assigned_ms: None,

@@ -3,9 +3,9 @@
 use super::classic::PROTOCOL_TYPE;
 use super::group::ConsumerGroup;
 use super::offsets::Committer;
+use crate::coordinator::group::CommitRequest;
 use crate::coordinator::group::offsets::Committed;
 use crate::coordinator::group::protocol::Protocol;
-use crate::coordinator::group::{CommitRequest, Timer};
 use crate::coordinator::{NewRecord, Turn};
 use kafka_protocol::error::ResponseError;
 
@@ -69,13 +69,7 @@ impl Protocol for ConsumerGroup {
     }
 
     fn next_deadline(&self) -> Option<i64> {
-        ConsumerGroup::next_deadline(self)
-    }
-
-    fn timers(&self, id: &str) -> Vec<Timer> {
-        vec![Timer::Members {
-            group: id.to_owned(),
-        }]
+        self.timers.next_deadline()
     }
 
     fn tombstones(&self, id: &str) -> Vec<NewRecord> {

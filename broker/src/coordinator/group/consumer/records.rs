@@ -11,6 +11,7 @@ mod tests;
 
 use super::member::{CurrentAssignment, MemberMetadata};
 use super::partitions::Partitions;
+use crate::coordinator::group::modern::records as modern;
 use crate::coordinator::{Malformed, NewRecord, Reader, Writer};
 use std::collections::BTreeSet;
 
@@ -22,9 +23,6 @@ const TARGET: i16 = 6;
 const TARGET_MEMBER: i16 = 7;
 const CURRENT: i16 = 8;
 const REGEX: i16 = 16;
-
-/// The only version of all values.
-const VALUE_VERSION: i16 = 0;
 
 /// Value of a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,12 +56,7 @@ pub enum Change {
     Regex(String, Option<ResolvedRegex>),
 }
 
-/// A change of one group.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct GroupRecord {
-    pub group: String,
-    pub change: Change,
-}
+pub type GroupRecord = modern::GroupRecord<Change>;
 
 impl Change {
     pub fn is_tombstone(&self) -> bool {
@@ -89,20 +82,8 @@ impl Change {
             Change::Current(id, _) => (CURRENT, Some(id)),
             Change::Regex(regex, _) => (REGEX, Some(regex)),
         };
-        let mut key = Writer::versioned(kind);
-        key.string(false, group);
-        if let Some(second) = second {
-            key.string(false, second);
-        }
-        let value = (!self.is_tombstone()).then(|| {
-            let mut value = Writer::versioned(VALUE_VERSION);
-            self.encode_value(&mut value);
-            value.finish()
-        });
-        NewRecord {
-            key: key.finish(),
-            value,
-        }
+        let value = |writer: &mut Writer| self.encode_value(writer);
+        modern::encode(kind, group, second, (!self.is_tombstone()).then_some(value))
     }
 
     fn encode_value(&self, w: &mut Writer) {
@@ -145,34 +126,20 @@ pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<GroupRecord>, M
     if !matches!(kind, METADATA..=CURRENT | REGEX) {
         return Ok(None);
     }
-    let group = reader.string(false)?;
-    let second = match kind {
-        MEMBER | TARGET_MEMBER | CURRENT | REGEX => reader.string(false)?,
-        _ => String::new(),
-    };
-    let mut value = match value {
-        Some(bytes) => {
-            let mut reader = Reader::new(bytes);
-            if reader.i16()? != VALUE_VERSION {
-                return Err(Malformed("a value of an unknown version"));
+    let has_subkey = matches!(kind, MEMBER | TARGET_MEMBER | CURRENT | REGEX);
+    modern::decode(reader, has_subkey, value, |second, value| {
+        Ok(match kind {
+            METADATA => Change::Group(value.map(group_metadata).transpose()?),
+            PARTITION_METADATA => Change::PartitionMetadata,
+            MEMBER => Change::Member(second, value.map(member_metadata::decode).transpose()?),
+            TARGET => Change::Target(value.map(Reader::i32).transpose()?),
+            TARGET_MEMBER => {
+                Change::TargetMember(second, value.map(assignment::decode_target).transpose()?)
             }
-            Some(reader)
-        }
-        None => None,
-    };
-    let value = value.as_mut();
-    let change = match kind {
-        METADATA => Change::Group(value.map(group_metadata).transpose()?),
-        PARTITION_METADATA => Change::PartitionMetadata,
-        MEMBER => Change::Member(second, value.map(member_metadata::decode).transpose()?),
-        TARGET => Change::Target(value.map(Reader::i32).transpose()?),
-        TARGET_MEMBER => {
-            Change::TargetMember(second, value.map(assignment::decode_target).transpose()?)
-        }
-        CURRENT => Change::Current(second, value.map(assignment::decode_current).transpose()?),
-        _ => Change::Regex(second, value.map(regex).transpose()?),
-    };
-    Ok(Some(GroupRecord { group, change }))
+            CURRENT => Change::Current(second, value.map(assignment::decode_current).transpose()?),
+            _ => Change::Regex(second, value.map(regex).transpose()?),
+        })
+    })
 }
 
 fn group_metadata(r: &mut Reader<'_>) -> Result<GroupMetadata, Malformed> {

@@ -342,7 +342,7 @@ impl GroupShard {
         let Some(group) = self.consumer(id) else {
             return;
         };
-        let expired = group.expired(turn.clock_ms);
+        let expired = group.timers.expired(turn.clock_ms);
         if !expired.is_empty() {
             for (member, why) in &expired {
                 tracing::info!(group = id, member, "removed from the group: {why}");

@@ -1,6 +1,6 @@
 //! Which topics a member may know of.
 
-use crate::acl::{Operation, Principal, Resource};
+use crate::acl::{Operation, Principal, ResourceType};
 use crate::security::AccessControl;
 use std::fmt;
 use std::net::IpAddr;
@@ -34,7 +34,7 @@ impl Sight {
     pub fn shows(&self, topic: &str) -> bool {
         self.0.as_ref().is_none_or(|member| {
             let who = (&member.principal, member.address);
-            let what = (Resource::Topic, topic);
+            let what = (ResourceType::Topic, topic);
             member
                 .access
                 .decide(who, Operation::Describe, what)

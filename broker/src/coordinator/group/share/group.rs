@@ -6,6 +6,7 @@ use super::records::{Change, GroupMetadata};
 use super::settings::ShareGroupSettings;
 use super::topics::UsedTopics;
 use crate::coordinator::group::consumer::partitions::Partitions;
+use crate::coordinator::group::modern::timers::MemberTimers;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A share group.
@@ -24,7 +25,7 @@ pub struct ShareGroup {
     // Not durable.
     /// By when the next heartbeat of a member has to come, by the clock that never goes back. A new
     /// coordinator begins them anew, as members cannot have reached it before.
-    pub(super) sessions: BTreeMap<String, i64>,
+    pub(super) timers: MemberTimers,
     /// The metadata that the subscriptions were last checked against.
     pub(super) checked_index: Option<u64>,
     /// When this coordinator last made a target assignment, by the same clock.
@@ -45,7 +46,7 @@ impl ShareGroup {
             }
             Change::Member(id, None) => {
                 self.members.remove(id);
-                self.sessions.remove(id);
+                self.timers.remove(id);
             }
             Change::Target(target) => self.target_epoch = target.map_or(0, |t| t.epoch),
             Change::TargetMember(id, Some(partitions)) => {
@@ -70,7 +71,7 @@ impl ShareGroup {
     #[cfg(test)]
     pub fn durable(&self) -> ShareGroup {
         ShareGroup {
-            sessions: BTreeMap::new(),
+            timers: MemberTimers::default(),
             checked_index: None,
             assigned_ms: None,
             ..self.clone()
@@ -130,17 +131,8 @@ impl ShareGroup {
     /// Begins the sessions of all members, after a replay.
     pub fn start(&mut self, clock_ms: i64, settings: &ShareGroupSettings) {
         let end = clock_ms + i64::from(settings.session_timeout_ms);
-        self.sessions = self.members.keys().map(|id| (id.clone(), end)).collect();
-    }
-
-    /// When the first session ends.
-    pub fn next_deadline(&self) -> Option<i64> {
-        self.sessions.values().min().copied()
-    }
-
-    /// Members that were silent for too long at `clock_ms`.
-    pub fn expired(&self, clock_ms: i64) -> Vec<String> {
-        let late = self.sessions.iter().filter(|(_, end)| **end <= clock_ms);
-        late.map(|(id, _)| id.clone()).collect()
+        for id in self.members.keys() {
+            self.timers.of(id).session = Some(end);
+        }
     }
 }

@@ -134,8 +134,7 @@ impl ShareGroup {
         }
         self.move_on(cx.turn, id, changes);
         let session_ms = i64::from(cx.settings.session_timeout_ms);
-        self.sessions
-            .insert(id.clone(), cx.turn.clock_ms + session_ms);
+        self.timers.of(id).session = Some(cx.turn.clock_ms + session_ms);
 
         let current = self.members.get(id).map(|member| &member.current);
         let current = current.unwrap_or(&before.current);

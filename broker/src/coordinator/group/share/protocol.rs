@@ -2,9 +2,9 @@
 
 use super::PROTOCOL_TYPE;
 use super::group::ShareGroup;
+use crate::coordinator::group::CommitRequest;
 use crate::coordinator::group::offsets::Committed;
 use crate::coordinator::group::protocol::Protocol;
-use crate::coordinator::group::{CommitRequest, Timer};
 use crate::coordinator::{NewRecord, Turn};
 use kafka_protocol::error::ResponseError;
 
@@ -48,13 +48,7 @@ impl Protocol for ShareGroup {
     }
 
     fn next_deadline(&self) -> Option<i64> {
-        ShareGroup::next_deadline(self)
-    }
-
-    fn timers(&self, id: &str) -> Vec<Timer> {
-        vec![Timer::Members {
-            group: id.to_owned(),
-        }]
+        self.timers.next_deadline()
     }
 
     fn tombstones(&self, id: &str) -> Vec<NewRecord> {

@@ -12,6 +12,8 @@ use super::member::{CurrentAssignment, MemberMetadata};
 use super::topics::UsedTopics;
 use crate::coordinator::group::consumer::partitions::Partitions;
 use crate::coordinator::group::consumer::records::assignment::{decode_target, encode_target};
+pub use crate::coordinator::group::modern::records::TargetEpoch;
+use crate::coordinator::group::modern::records::{self as modern, ASSIGNED_MS};
 use crate::coordinator::{Malformed, NewRecord, Reader, Writer};
 
 const MEMBER: i16 = 10;
@@ -21,12 +23,8 @@ const TARGET_MEMBER: i16 = 13;
 const CURRENT: i16 = 14;
 const TOPICS: i16 = 15;
 
-/// The only version of all values.
-const VALUE_VERSION: i16 = 0;
 /// Kafka's `MemberState` of one that has what it is to have: others there are not.
 const STABLE: i8 = 0;
-/// Tag of the time at which a target assignment was made.
-const ASSIGNED_MS: u32 = 0;
 
 /// Value of a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,14 +32,6 @@ pub struct GroupMetadata {
     pub epoch: i32,
     /// Changes with the topics the group is subscribed to; 0 without any.
     pub metadata_hash: i64,
-}
-
-/// Which target assignment is the present one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct TargetEpoch {
-    pub epoch: i32,
-    /// Milliseconds since 1970; 0: Kafka before 4.3 did not say.
-    pub assigned_ms: i64,
 }
 
 /// What a record says of its group; `None` is a tombstone.
@@ -55,12 +45,7 @@ pub enum Change {
     Topics(Option<UsedTopics>),
 }
 
-/// A change of one group.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct GroupRecord {
-    pub group: String,
-    pub change: Change,
-}
+pub type GroupRecord = modern::GroupRecord<Change>;
 
 impl Change {
     pub fn is_tombstone(&self) -> bool {
@@ -84,20 +69,8 @@ impl Change {
             Change::Current(id, _) => (CURRENT, Some(id)),
             Change::Topics(_) => (TOPICS, None),
         };
-        let mut key = Writer::versioned(kind);
-        key.string(false, group);
-        if let Some(member) = member {
-            key.string(false, member);
-        }
-        let value = (!self.is_tombstone()).then(|| {
-            let mut value = Writer::versioned(VALUE_VERSION);
-            self.encode_value(&mut value);
-            value.finish()
-        });
-        NewRecord {
-            key: key.finish(),
-            value,
-        }
+        let value = |writer: &mut Writer| self.encode_value(writer);
+        modern::encode(kind, group, member, (!self.is_tombstone()).then_some(value))
     }
 
     fn encode_value(&self, w: &mut Writer) {
@@ -150,18 +123,6 @@ fn read_group(r: &mut Reader<'_>) -> Result<GroupMetadata, Malformed> {
     })
 }
 
-fn read_target(r: &mut Reader<'_>) -> Result<TargetEpoch, Malformed> {
-    let epoch = r.i32()?;
-    let mut assigned_ms = 0;
-    r.tagged(|tag, r| {
-        if tag == ASSIGNED_MS {
-            assigned_ms = r.i64()?;
-        }
-        Ok(())
-    })?;
-    Ok(TargetEpoch { epoch, assigned_ms })
-}
-
 fn read_current(r: &mut Reader<'_>) -> Result<CurrentAssignment, Malformed> {
     let (epoch, previous_epoch, _state) = (r.i32()?, r.i32()?, r.i8()?);
     Ok(CurrentAssignment {
@@ -181,29 +142,15 @@ pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<GroupRecord>, M
     if !matches!(kind, MEMBER..=TOPICS) {
         return Ok(None);
     }
-    let group = reader.string(false)?;
-    let id = match kind {
-        MEMBER | TARGET_MEMBER | CURRENT => reader.string(false)?,
-        _ => String::new(),
-    };
-    let mut value = match value {
-        Some(bytes) => {
-            let mut reader = Reader::new(bytes);
-            if reader.i16()? != VALUE_VERSION {
-                return Err(Malformed("a value of an unknown version"));
-            }
-            Some(reader)
-        }
-        None => None,
-    };
-    let value = value.as_mut();
-    let change = match kind {
-        MEMBER => Change::Member(id, value.map(read_member).transpose()?),
-        METADATA => Change::Group(value.map(read_group).transpose()?),
-        TARGET => Change::Target(value.map(read_target).transpose()?),
-        TARGET_MEMBER => Change::TargetMember(id, value.map(decode_target).transpose()?),
-        CURRENT => Change::Current(id, value.map(read_current).transpose()?),
-        _ => Change::Topics(value.map(topics::decode).transpose()?),
-    };
-    Ok(Some(GroupRecord { group, change }))
+    let has_subkey = matches!(kind, MEMBER | TARGET_MEMBER | CURRENT);
+    modern::decode(reader, has_subkey, value, |id, value| {
+        Ok(match kind {
+            MEMBER => Change::Member(id, value.map(read_member).transpose()?),
+            METADATA => Change::Group(value.map(read_group).transpose()?),
+            TARGET => Change::Target(value.map(TargetEpoch::read).transpose()?),
+            TARGET_MEMBER => Change::TargetMember(id, value.map(decode_target).transpose()?),
+            CURRENT => Change::Current(id, value.map(read_current).transpose()?),
+            _ => Change::Topics(value.map(topics::decode).transpose()?),
+        })
+    })
 }

@@ -86,15 +86,12 @@ impl GroupShard {
         let Some(group) = self.share(id) else {
             return;
         };
-        let expired = group.expired(turn.clock_ms);
+        let expired = group.timers.expired(turn.clock_ms);
         if !expired.is_empty() {
-            for member in &expired {
-                tracing::info!(
-                    group = id,
-                    member,
-                    "removed from the group: its session expired"
-                );
+            for (member, reason) in &expired {
+                tracing::info!(group = id, member, "removed from the group: {reason}");
             }
+            let expired: Vec<String> = expired.into_iter().map(|(member, _)| member).collect();
             let mut changes = Vec::new();
             group.fence(turn, &expired, &mut changes);
             write(id, &changes, effects);

@@ -4,9 +4,9 @@
 use super::member::{Member, MemberMetadata};
 use super::records::{Change, TargetEpoch};
 use super::tasks::{Assignment, TaskId};
-use super::timers::Timers;
 use super::topics::Configured;
 use super::topology::Topology;
+use crate::coordinator::group::modern::timers::MemberTimers;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Epoch of a new group, and of its target assignment of nothing: 0 means joining.
@@ -65,7 +65,7 @@ pub struct StreamsGroup {
     pub(super) target: BTreeMap<String, Assignment>,
 
     // Not durable.
-    pub(super) timers: BTreeMap<String, Timers>,
+    pub(super) timers: MemberTimers,
     /// The topology with the topics there are, as of `checked_index`.
     pub(super) configured: Option<Configured>,
     /// The metadata that the topology was last compared with.
@@ -96,7 +96,7 @@ impl Default for StreamsGroup {
             static_members: BTreeMap::new(),
             target_epoch: FIRST_EPOCH,
             target: BTreeMap::new(),
-            timers: BTreeMap::new(),
+            timers: MemberTimers::default(),
             configured: None,
             checked_index: None,
             trusts_from_ms: None,
@@ -161,7 +161,7 @@ impl StreamsGroup {
     #[cfg(test)]
     pub fn durable(&self) -> StreamsGroup {
         StreamsGroup {
-            timers: BTreeMap::new(),
+            timers: MemberTimers::default(),
             configured: None,
             checked_index: None,
             trusts_from_ms: None,

@@ -31,9 +31,7 @@ impl StreamsGroup {
                 ..member.current.clone()
             };
             self.change(changes, Change::Current(id.clone(), Some(current)));
-            if let Some(timers) = self.timers.get_mut(id) {
-                timers.rebalance = None;
-            }
+            self.timers.of(id).rebalance = None;
         } else {
             self.fence(std::slice::from_ref(id), changes);
         }

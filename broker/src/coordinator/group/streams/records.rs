@@ -13,6 +13,8 @@ mod topology;
 use super::member::{CurrentAssignment, MemberMetadata};
 use super::tasks::Assignment;
 use super::topology::Topology;
+pub use crate::coordinator::group::modern::records::TargetEpoch;
+use crate::coordinator::group::modern::records::{self as modern, ASSIGNED_MS};
 use crate::coordinator::{Malformed, NewRecord, Reader, Writer};
 use std::collections::BTreeMap;
 
@@ -23,14 +25,9 @@ const TARGET_MEMBER: i16 = 21;
 const CURRENT: i16 = 22;
 const TOPOLOGY: i16 = 23;
 
-/// The only version of all values.
-const VALUE_VERSION: i16 = 0;
-
 /// Tags of the group's value.
 const VALIDATED_EPOCH: u32 = 0;
 const SETTINGS: u32 = 1;
-/// Tag of the time at which a target assignment was made.
-const ASSIGNED_MS: u32 = 0;
 
 /// Value of a group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -44,14 +41,6 @@ pub struct GroupMetadata {
     pub settings: BTreeMap<String, String>,
 }
 
-/// Which target assignment is the present one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct TargetEpoch {
-    pub epoch: i32,
-    /// Milliseconds since 1970; 0 when nothing was assigned.
-    pub assigned_ms: i64,
-}
-
 /// What a record says of its group; `None` is a tombstone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
@@ -63,12 +52,7 @@ pub enum Change {
     Current(String, Option<CurrentAssignment>),
 }
 
-/// A change of one group.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct GroupRecord {
-    pub group: String,
-    pub change: Change,
-}
+pub type GroupRecord = modern::GroupRecord<Change>;
 
 impl Change {
     pub fn is_tombstone(&self) -> bool {
@@ -92,20 +76,8 @@ impl Change {
             Change::TargetMember(id, _) => (TARGET_MEMBER, Some(id)),
             Change::Current(id, _) => (CURRENT, Some(id)),
         };
-        let mut key = Writer::versioned(kind);
-        key.string(false, group);
-        if let Some(member) = member {
-            key.string(false, member);
-        }
-        let value = (!self.is_tombstone()).then(|| {
-            let mut value = Writer::versioned(VALUE_VERSION);
-            self.encode_value(&mut value);
-            value.finish()
-        });
-        NewRecord {
-            key: key.finish(),
-            value,
-        }
+        let value = |writer: &mut Writer| self.encode_value(writer);
+        modern::encode(kind, group, member, (!self.is_tombstone()).then_some(value))
     }
 
     fn encode_value(&self, w: &mut Writer) {
@@ -189,18 +161,6 @@ fn read_group_metadata(r: &mut Reader<'_>) -> Result<GroupMetadata, Malformed> {
     Ok(v)
 }
 
-fn read_target(r: &mut Reader<'_>) -> Result<TargetEpoch, Malformed> {
-    let epoch = r.i32()?;
-    let mut assigned_ms = 0;
-    r.tagged(|tag, r| {
-        if tag == ASSIGNED_MS {
-            assigned_ms = r.i64()?;
-        }
-        Ok(())
-    })?;
-    Ok(TargetEpoch { epoch, assigned_ms })
-}
-
 /// Reads a record; `Ok(None)` when its key is of another kind.
 ///
 /// # Errors
@@ -211,31 +171,17 @@ pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<GroupRecord>, M
     if !matches!(kind, METADATA | MEMBER..=TOPOLOGY) {
         return Ok(None);
     }
-    let group = reader.string(false)?;
-    let member = match kind {
-        MEMBER | TARGET_MEMBER | CURRENT => reader.string(false)?,
-        _ => String::new(),
-    };
-    let mut value = match value {
-        Some(bytes) => {
-            let mut reader = Reader::new(bytes);
-            if reader.i16()? != VALUE_VERSION {
-                return Err(Malformed("a value of an unknown version"));
+    let has_subkey = matches!(kind, MEMBER | TARGET_MEMBER | CURRENT);
+    modern::decode(reader, has_subkey, value, |member, value| {
+        Ok(match kind {
+            METADATA => Change::Group(value.map(read_group_metadata).transpose()?),
+            MEMBER => Change::Member(member, value.map(member_metadata::decode).transpose()?),
+            TARGET => Change::Target(value.map(TargetEpoch::read).transpose()?),
+            TARGET_MEMBER => {
+                Change::TargetMember(member, value.map(assignment::decode_target).transpose()?)
             }
-            Some(reader)
-        }
-        None => None,
-    };
-    let value = value.as_mut();
-    let change = match kind {
-        METADATA => Change::Group(value.map(read_group_metadata).transpose()?),
-        MEMBER => Change::Member(member, value.map(member_metadata::decode).transpose()?),
-        TARGET => Change::Target(value.map(read_target).transpose()?),
-        TARGET_MEMBER => {
-            Change::TargetMember(member, value.map(assignment::decode_target).transpose()?)
-        }
-        CURRENT => Change::Current(member, value.map(assignment::decode_current).transpose()?),
-        _ => Change::Topology(value.map(topology::decode).transpose()?),
-    };
-    Ok(Some(GroupRecord { group, change }))
+            CURRENT => Change::Current(member, value.map(assignment::decode_current).transpose()?),
+            _ => Change::Topology(value.map(topology::decode).transpose()?),
+        })
+    })
 }

@@ -93,7 +93,7 @@ impl ConsumerGroup {
         self.move_on(cx, &update, changes)?;
 
         self.renew_session(&id, cx.turn.clock_ms, cx.settings);
-        let timers = self.timers.entry(id.clone()).or_default();
+        let timers = self.timers.of(&id);
         timers.join = None;
         timers.rebalance = None;
         timers.sync = Some(cx.turn.clock_ms + i64::from(join.rebalance_timeout_ms));

@@ -114,6 +114,7 @@ impl World {
         self.turn.clock_ms += ms;
         let ids: Vec<String> = self
             .group
+            .timers
             .expired(self.turn.clock_ms)
             .into_iter()
             .map(|(id, _)| id)

@@ -1,7 +1,7 @@
 //! Patterns find what their members may describe, and nothing else.
 
 use super::*;
-use crate::acl::{Operation, Pattern, Principal, Resource, Rule};
+use crate::acl::{Operation, Pattern, Principal, ResourceType, Rule};
 use crate::config::{BrokerConfig, Source};
 use crate::coordinator::group::consumer::member::LEAVING;
 use crate::security::AccessControl;
@@ -10,7 +10,7 @@ use crate::security::AccessControl;
 fn allow(access: &AccessControl, allowed: &[(&str, &str)]) {
     let rules = allowed.iter().map(|(user, beginning)| {
         Arc::new(Rule {
-            resource: Resource::Topic,
+            resource: ResourceType::Topic,
             pattern: Pattern::Prefixed((*beginning).to_owned()),
             principal: format!("User:{user}"),
             host: "*".to_owned(),

@@ -63,7 +63,8 @@ impl World {
     fn pass(&mut self, ms: i64) {
         self.turn.clock_ms += ms;
         self.turn.now_ms += ms;
-        let expired = self.group.expired(self.turn.clock_ms);
+        let expired = self.group.timers.expired(self.turn.clock_ms);
+        let expired: Vec<String> = expired.into_iter().map(|(member, _)| member).collect();
         if !expired.is_empty() {
             self.group.fence(&self.turn, &expired, &mut self.written);
         }

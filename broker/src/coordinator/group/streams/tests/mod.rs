@@ -134,7 +134,7 @@ impl World {
     /// Lets time pass and removes whose time is up.
     pub fn pass(&mut self, ms: i64) {
         self.turn.clock_ms += ms;
-        let expired = self.group.expired(self.turn.clock_ms);
+        let expired = self.group.timers.expired(self.turn.clock_ms);
         let ids: Vec<String> = expired.into_iter().map(|(id, _)| id).collect();
         if !ids.is_empty() {
             self.group.fence(&ids, &mut self.written);
