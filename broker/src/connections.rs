@@ -7,7 +7,6 @@ pub mod memory;
 
 pub use connection::{Connection, Credential, Held};
 
-use crate::clock::now_ms;
 use crate::metadata::MetadataImage;
 use crate::metadata::access::Access;
 use memory::RequestMemory;
@@ -15,6 +14,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tidelog_values::clock::now_ms;
 use tokio::sync::watch;
 use tokio::time::Instant;
 

@@ -8,9 +8,7 @@ mod inside;
 mod tests;
 mod turns;
 
-pub use crate::topic_name::is_internal;
-
-use crate::acl::{Operation, Principal, Resource};
+use crate::acl::{Operation, Principal, ResourceType};
 use crate::blocking::blocking;
 use crate::broker::Broker;
 use crate::config::BrokerConfig;
@@ -21,11 +19,17 @@ use crate::metadata::Topic;
 use crate::protocols::kafka::connection::{self, Clients};
 use crate::protocols::kafka::in_name::Client;
 use crate::security::sasl::{Exchange, Knowledge, Refusal, Step};
+use crate::topic_name::is_internal;
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use tidelog_broker_api::figures::{Cluster, Replica, Series, TopicTraffic};
+use tidelog_broker_api::{House, Listed, Person};
+use tidelog_proto_kafka::TopicPartition;
 use tidelog_replication::BrokerId;
 use tokio::io::{DuplexStream, duplex};
 use tokio::sync::watch;
@@ -41,33 +45,16 @@ pub struct FrontEnd {
     clients: Clients,
     stop: watch::Receiver<bool>,
     logins: Arc<Turns>,
-}
-
-/// Whoever uses a front end.
-#[derive(Debug, Clone)]
-pub struct User {
-    /// Without `User:`; nobody in particular is [`FrontEnd::anybody`].
-    pub name: String,
-    pub peer: SocketAddr,
-}
-
-/// Why a user was not authenticated.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum LoginError {
-    #[error("no user has this name and password")]
-    WrongCredentials,
-    #[error("the broker has not caught up with the cluster's metadata yet; try again later")]
-    NotCaughtUp,
+    /// `console.hosts`
+    hosts: Vec<String>,
 }
 
 impl FrontEnd {
-    /// False until the broker knows the current users; see [`LoginError::NotCaughtUp`].
-    pub fn can_authenticate(&self) -> bool {
-        self.clients.broker.has_caught_up()
-    }
-
     pub fn new(clients: Clients, stop: watch::Receiver<bool>) -> FrontEnd {
+        let hosts = clients.broker.cluster.config.fixed.console_hosts.split(',');
+        let hosts = hosts.map(str::trim).filter(|host| !host.is_empty());
         FrontEnd {
+            hosts: hosts.map(str::to_owned).collect(),
             clients,
             stop,
             logins: Arc::default(),
@@ -83,54 +70,7 @@ impl FrontEnd {
         &self.clients.broker
     }
 
-    /// The name of those who need not say who they are.
-    pub fn anybody() -> String {
-        Principal::anonymous().name().to_owned()
-    }
-
-    /// Whether users who come from that address have to say who they are, as clients have to.
-    pub fn needs_login(&self, from: IpAddr) -> bool {
-        !self.config().takes_anybody_by_http(from)
-    }
-
-    /// Whether there is anybody who has a password.
-    pub fn has_users(&self) -> bool {
-        let image = self.broker().cluster.metadata.load();
-        !image.access.users.is_empty()
-    }
-
-    /// Another number after each change of a user's passwords; `None` where there is no such user.
-    pub fn credentials(&self, name: &str) -> Option<u64> {
-        let image = self.broker().cluster.metadata.load();
-        let mut hasher = DefaultHasher::new();
-        let own = image.access.users.get(name)?.values();
-        own.for_each(|credential| credential.stored_key.hash(&mut hasher));
-        Some(hasher.finish())
-    }
-
-    /// Checks the password of one of the cluster's users, and notes it in the audit log. Whoever is
-    /// refused waits for a while, as at a listener, and others at the same address with them.
-    ///
-    /// # Errors
-    /// When it is another one, or there is no such user: which of the two nobody is told. A broker
-    /// that has not caught up with the metadata checks no password.
-    pub async fn log_in(&self, user: &User, password: &str) -> Result<(), LoginError> {
-        if !self.broker().has_caught_up() {
-            return Err(LoginError::NotCaughtUp);
-        }
-        let _turn = self.logins.take(user.peer.ip()).await;
-        let outcome = self.check(user, password).await;
-        if outcome.is_err() {
-            let delay_ms = self
-                .config()
-                .fixed
-                .connection_failed_authentication_delay_ms;
-            sleep(Duration::from_millis(delay_ms)).await;
-        }
-        outcome
-    }
-
-    async fn check(&self, user: &User, password: &str) -> Result<(), LoginError> {
+    async fn check(&self, user: &Person, password: &str) -> bool {
         const BY: &str = "PASSWORD";
         let broker = self.broker();
         let knowledge = Knowledge {
@@ -149,8 +89,10 @@ impl FrontEnd {
         let listener = self.listener();
         let who = Principal::named(&user.name);
         let told = outcome.as_ref().copied().map_err(|reason| &**reason);
-        broker.audit.login(&who, (user.peer, &listener), BY, told);
-        outcome.map_err(|_| LoginError::WrongCredentials)
+        broker
+            .audit
+            .login(&who, (user.address, &listener), BY, told);
+        outcome.is_ok()
     }
 
     /// By whose addresses front ends reach brokers.
@@ -162,9 +104,58 @@ impl FrontEnd {
         let name = endpoint.map_or("", |endpoint| &endpoint.listener);
         Listener::of(&cluster.config, name)
     }
+}
 
-    /// This broker's address for [`connect`](Self::connect).
-    pub fn address(&self) -> String {
+impl House for FrontEnd {
+    fn anybody(&self) -> String {
+        Principal::anonymous().name().to_owned()
+    }
+
+    fn needs_login(&self, from: IpAddr) -> bool {
+        !self.config().takes_anybody_by_http(from)
+    }
+
+    fn has_users(&self) -> bool {
+        let image = self.broker().cluster.metadata.load();
+        !image.access.users.is_empty()
+    }
+
+    fn credentials(&self, name: &str) -> Option<u64> {
+        let image = self.broker().cluster.metadata.load();
+        let mut hasher = DefaultHasher::new();
+        let own = image.access.users.get(name)?.values();
+        own.for_each(|credential| credential.stored_key.hash(&mut hasher));
+        Some(hasher.finish())
+    }
+
+    fn can_authenticate(&self) -> bool {
+        self.broker().has_caught_up()
+    }
+
+    /// Records the attempt in the audit log. A failure is delayed as on a listener, and delays other
+    /// attempts from the same address. An unknown user and a wrong password look the same.
+    fn log_in<'a>(&'a self, user: &'a Person, password: &'a str) -> BoxFuture<'a, bool> {
+        async move {
+            if !self.can_authenticate() {
+                return false;
+            }
+            let _turn = self.logins.take(user.address.ip()).await;
+            let is_valid = self.check(user, password).await;
+            if !is_valid {
+                let config = &self.config().fixed;
+                let delay_ms = config.connection_failed_authentication_delay_ms;
+                sleep(Duration::from_millis(delay_ms)).await;
+            }
+            is_valid
+        }
+        .boxed()
+    }
+
+    fn hosts(&self) -> &[String] {
+        &self.hosts
+    }
+
+    fn address(&self) -> String {
         let cluster = &self.broker().cluster;
         let image = cluster.metadata.load();
         let here = image.brokers.get(&cluster.id);
@@ -173,13 +164,7 @@ impl FrontEnd {
         address.map_or_else(|| HERE.to_owned(), |(host, port)| at(host, port))
     }
 
-    /// A connection of Kafka's protocol in the name of `user`, to the broker at an address that
-    /// clients are told. Requests to other brokers have a mebibyte at most
-    /// ([`crate::protocols::kafka::in_name`]).
-    ///
-    /// # Errors
-    /// When no broker has that address.
-    pub fn connect(&self, user: &User, address: &str) -> io::Result<DuplexStream> {
+    fn connect(&self, user: &Person, address: &str) -> io::Result<DuplexStream> {
         let cluster = &self.broker().cluster;
         let listener = self.listener();
         let image = cluster.metadata.load();
@@ -198,7 +183,7 @@ impl FrontEnd {
         let (theirs, ours) = duplex(UNDER_WAY);
         if to == cluster.id {
             let principal = Principal::named(&user.name);
-            let session = Session::new(principal, user.peer, Arc::new(listener));
+            let session = Session::new(principal, user.address, Arc::new(listener));
             let halves = inside::stream(ours).into_split();
             let (clients, stop) = (self.clients.clone(), self.stop.clone());
             // The front end checks its own logins, so the connection has no credentials.
@@ -209,7 +194,7 @@ impl FrontEnd {
         } else {
             let client = Client {
                 principal: Principal::named(&user.name),
-                peer: user.peer,
+                peer: user.address,
                 listener: listener.name,
                 client_id: String::new(),
             };
@@ -218,11 +203,9 @@ impl FrontEnd {
         Ok(theirs)
     }
 
-    /// Whether `user` may do something to what is named, or without a name to anything of that kind.
-    /// Nobody is told, and the audit log neither.
-    pub fn may(&self, user: &User, operation: Operation, named: (Resource, &str)) -> bool {
+    fn may(&self, user: &Person, operation: Operation, named: (ResourceType, &str)) -> bool {
         let principal = Principal::named(&user.name);
-        let who = (&principal, user.peer.ip());
+        let who = (&principal, user.address.ip());
         let access = &self.broker().access;
         let decision = match named {
             (kind, "") => access.decide_for_any(who, operation, kind),
@@ -231,19 +214,57 @@ impl FrontEnd {
         decision.is_allowed
     }
 
-    /// All topics that `user` may describe, by name.
-    pub fn topics(&self, user: &User) -> Vec<Arc<Topic>> {
+    fn topics(&self, user: &Person) -> Vec<Listed> {
         let broker = self.broker();
         let principal = Principal::named(&user.name);
-        let who = (&principal, user.peer.ip());
+        let who = (&principal, user.address.ip());
         let image = broker.cluster.metadata.load();
         let sees = |topic: &&Arc<Topic>| {
-            let named = (Resource::Topic, &*topic.name);
+            let named = (ResourceType::Topic, &*topic.name);
             let decision = broker.access.decide(who, Operation::Describe, named);
             decision.is_allowed
         };
         // Of many thousands each has to be judged.
-        blocking(|| image.topics.values().filter(sees).cloned().collect())
+        blocking(|| image.topics.values().filter(sees).map(listed).collect())
+    }
+
+    fn cluster<'a>(&'a self, user: &'a Person) -> BoxFuture<'a, Option<Cluster>> {
+        self.cluster_state(user).boxed()
+    }
+
+    fn topic_traffic<'a>(
+        &'a self,
+        user: &'a Person,
+        topic: &'a str,
+    ) -> BoxFuture<'a, Option<TopicTraffic>> {
+        let traffic = |series: Vec<Series>| {
+            let mut series = series.into_iter();
+            let (records, bytes) = (series.next()?, series.next()?);
+            Some(TopicTraffic { records, bytes })
+        };
+        self.topic_series(user, topic).map(traffic).boxed()
+    }
+
+    fn group_lag<'a>(&'a self, user: &'a Person, group: &'a str) -> BoxFuture<'a, Option<Series>> {
+        let first = |series: Vec<Series>| series.into_iter().next();
+        self.group_series(user, group).map(first).boxed()
+    }
+
+    fn replicas<'a>(
+        &'a self,
+        user: &'a Person,
+        partitions: &'a [TopicPartition],
+    ) -> BoxFuture<'a, Vec<Replica>> {
+        self.replica_sizes(user, partitions).boxed()
+    }
+}
+
+fn listed(topic: &Arc<Topic>) -> Listed {
+    Listed {
+        name: topic.name.clone(),
+        partitions: topic.partitions.len(),
+        replicas: topic.partitions.first().map_or(0, |p| p.replicas.len()),
+        is_internal: is_internal(&topic.name),
     }
 }
 

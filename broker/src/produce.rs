@@ -8,7 +8,6 @@ pub mod decompression;
 mod ordering;
 mod validation;
 
-use crate::clock::now_ms;
 use crate::cluster::Cluster;
 use crate::config::TopicConfig;
 use crate::coordinator::Coordinator;
@@ -26,6 +25,7 @@ use std::sync::Arc;
 use tidelog_replication::{Appended, Partition, ProposeError, Role};
 use tidelog_storage::batch::{self, BatchError, BatchHeader};
 use tidelog_storage::compression::Compression;
+use tidelog_values::clock::now_ms;
 use tokio::task::JoinSet;
 pub use validation::WrongRecord;
 use validation::{Validated, ValidationError, decompressed_bytes_max, inspect, prepare};
@@ -298,7 +298,7 @@ impl Deferred {
 }
 
 /// Describes an error for a span.
-fn failure(error: &ProduceError) -> Failure {
+pub(crate) fn failure(error: &ProduceError) -> Failure {
     Failure {
         class: class(error),
         reason: error.to_string(),

@@ -354,7 +354,7 @@ fn node_config(config: &BrokerConfig, data_dir: &DataDir, tls: Option<PeerTls>) 
         suspicion_timeout_ms: fixed.peer_suspicion_timeout_ms,
         propose_timeout_ms: fixed.request_timeout_ms,
         disk_reserve_bytes: fixed.disk_reserve_bytes,
-        rest_after_ms: fixed.replica_rest_after_ms,
+        rest_after_ms: fixed.replica_idle_after_ms,
         rebalance_after_ms: fixed
             .auto_leader_rebalance_enable
             .then_some(fixed.leader_imbalance_check_interval_seconds * 1000),

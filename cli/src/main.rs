@@ -2,8 +2,8 @@
 
 mod cert;
 mod config;
-mod console;
 mod dev;
+mod frontends;
 mod health;
 mod log;
 #[cfg(target_env = "gnu")]

@@ -3,8 +3,8 @@
 mod log_fields;
 mod remedy;
 
-use crate::console;
 use crate::dev::temporary::Lifeline;
+use crate::frontends;
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use std::path::PathBuf;
@@ -79,8 +79,8 @@ async fn serve(config: BrokerConfig, temporary: Option<PathBuf>) -> Result<()> {
         }
     };
     let listener = config.fixed.listeners.clone();
-    let console = config.console_address();
-    let started = RunningBroker::start(config, console::pages).await;
+    let console = frontends::console_address(&config);
+    let started = RunningBroker::start(config, frontends::routes).await;
     let mut running = started.map_err(|error| remedy::explained(&error))?;
     tracing::info!(
         "broker {} listens for clients on {listener}",

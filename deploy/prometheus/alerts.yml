@@ -101,7 +101,7 @@ groups:
 
       # A partition's count moves with its leadership, which increase() would take for a new loss.
       - record: tidelog:share_group_lost:sum
-        expr: sum by (job, group, topic) (tidelog_share_group_done_total{how="lost"})
+        expr: sum by (job, group, topic) (tidelog_share_group_completed_total{how="lost"})
 
       - alert: TidelogQueueJobsLost
         expr: >-

@@ -110,16 +110,16 @@ tests:
   - name: retention deletes unprocessed jobs
     interval: 1m
     input_series:
-      - series: 'tidelog_share_group_done_total{instance="a", group="slow", topic="t", how="lost"}'
+      - series: 'tidelog_share_group_completed_total{instance="a", group="slow", topic="t", how="lost"}'
         values: '0x99 7x100'
-      - series: 'tidelog_share_group_done_total{instance="a", group="new", topic="t", how="lost"}'
+      - series: 'tidelog_share_group_completed_total{instance="a", group="new", topic="t", how="lost"}'
         values: '_x100 2x100'
       # An old loss, whose partition gets another leader.
-      - series: 'tidelog_share_group_done_total{instance="a", group="moved", topic="t", how="lost"}'
+      - series: 'tidelog_share_group_completed_total{instance="a", group="moved", topic="t", how="lost"}'
         values: '5x99 0x100'
-      - series: 'tidelog_share_group_done_total{instance="b", group="moved", topic="t", how="lost"}'
+      - series: 'tidelog_share_group_completed_total{instance="b", group="moved", topic="t", how="lost"}'
         values: '0x98 5x101'
-      - series: 'tidelog_share_group_done_total{instance="a", group="fast", topic="t", how="acknowledged"}'
+      - series: 'tidelog_share_group_completed_total{instance="a", group="fast", topic="t", how="acknowledged"}'
         values: '0+100x200'
     promql_expr_test:
       - expr: count by (group) (ALERTS{alertname="TidelogQueueJobsLost", alertstate="firing"})

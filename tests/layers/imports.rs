@@ -29,7 +29,10 @@ pub fn graph(source_dir: &Path) -> Graph {
                 continue;
             };
             if let Some(name) = path.last() {
-                aliases.insert([&module[..], std::slice::from_ref(name)].concat(), path.clone());
+                aliases.insert(
+                    [&module[..], std::slice::from_ref(name)].concat(),
+                    path.clone(),
+                );
             }
             if !import.is_reexport {
                 used.push(path);
@@ -101,9 +104,18 @@ fn parse(text: &str) -> Vec<Import> {
     let code = lines.map(|line| line.split("//").next().unwrap_or_default());
     let mut spaced = code.collect::<Vec<_>>().join(" ");
     for visibility in ["pub(crate)", "pub(super)", "pub(in "] {
-        spaced = spaced.replace(visibility, if visibility.ends_with(' ') { "pub_in_" } else { "pub" });
+        spaced = spaced.replace(
+            visibility,
+            if visibility.ends_with(' ') {
+                "pub_in_"
+            } else {
+                "pub"
+            },
+        );
     }
-    for punctuation in ["::", "{", "}", ",", ";", "(", ")", "<", ">", "[", "]", "&", "!", "."] {
+    for punctuation in [
+        "::", "{", "}", ",", ";", "(", ")", "<", ">", "[", "]", "&", "!", ".",
+    ] {
         spaced = spaced.replace(punctuation, &format!(" {punctuation} "));
     }
     let tokens: Vec<&str> = spaced.split_whitespace().collect();
@@ -130,7 +142,12 @@ fn use_tree(tokens: &[&str], mut at: usize, mut path: Module, leaves: &mut Vec<M
         path.push(tokens[at].to_owned());
         if tokens.get(at + 1) != Some(&"::") {
             leaves.push(path);
-            return at + if tokens.get(at + 1) == Some(&"as") { 3 } else { 1 };
+            return at
+                + if tokens.get(at + 1) == Some(&"as") {
+                    3
+                } else {
+                    1
+                };
         }
         at += 2;
     }

@@ -13,7 +13,7 @@ const CYCLE_FILES_MAX: usize = 15;
 
 /// The top-level modules of each crate, lowest first. A module may import only earlier ones.
 const BROKER: &str = "
-    background blocking clock escape log_levels re2 sorted api_error topic_name
+    background blocking escape log_levels re2 sorted api_error topic_name
     acl config metadata security data_dir start_error cluster peer_calls controller
     quotas listeners audit connections partitions coordinator shares health upkeep
     figures metrics telemetry traces produce dead_letters
@@ -72,9 +72,9 @@ fn largest_cycle(graph: &Graph) -> Vec<&Module> {
     };
     let reached: Vec<_> = graph.keys().map(|m| (m, reachable(m))).collect();
     let cycle_of = |(module, from_module): &(&Module, BTreeSet<&Module>)| {
-        let members = reached
-            .iter()
-            .filter(|(other, from_other)| from_module.contains(other) && from_other.contains(module));
+        let members = reached.iter().filter(|(other, from_other)| {
+            from_module.contains(other) && from_other.contains(module)
+        });
         members.map(|(other, _)| *other).collect::<Vec<_>>()
     };
     let cycles = reached.iter().map(cycle_of);
@@ -105,7 +105,8 @@ fn crates_depend_only_on_lower_folders() {
         let Some((_, allowed)) = CRATES.iter().find(|(folder, _)| path.starts_with(folder)) else {
             continue;
         };
-        let manifest = fs::read_to_string(root().join(path).join("Cargo.toml")).expect("a manifest");
+        let manifest =
+            fs::read_to_string(root().join(path).join("Cargo.toml")).expect("a manifest");
         let sections = manifest.split("\n[");
         let dependencies = sections.filter(|section| section.starts_with("dependencies]"));
         for line in dependencies.flat_map(str::lines) {

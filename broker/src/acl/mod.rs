@@ -10,7 +10,7 @@ mod shared_map;
 mod shared_set;
 
 pub use principal::Principal;
-pub use rights::{CLUSTER, Operation, Resource, Right};
+pub use rights::{CLUSTER, Operation, ResourceType, Right};
 pub use rule::{ANY, EVERYONE, Pattern, Rule};
 pub use rule_filter::{Patterns, RuleFilter};
-pub use rule_index::Rules;
+pub use rule_index::{RuleIndex, Rules, Verdict};

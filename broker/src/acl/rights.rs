@@ -1,114 +1,13 @@
 //! What can be allowed, in Kafka's words: operations on resources.
 
 use std::fmt;
-
-macro_rules! numbered {
-    ($(#[$about:meta])* $name:ident { $($variant:ident = $number:literal,)* }) => {
-        $(#[$about])*
-        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        #[repr(i8)]
-        pub enum $name {
-            $($variant = $number,)*
-        }
-
-        impl $name {
-            pub const EVERY: &[$name] = &[$($name::$variant),*];
-
-            /// By Kafka's number; `None` for those that stand for several.
-            pub fn of_number(number: i8) -> Option<$name> {
-                match number {
-                    $($number => Some($name::$variant),)*
-                    _ => None,
-                }
-            }
-        }
-    };
-}
-
-numbered! {
-    /// What is done to a resource; the numbers are Kafka's (`AclOperation`).
-    Operation {
-        All = 2,
-        Read = 3,
-        Write = 4,
-        Create = 5,
-        Delete = 6,
-        Alter = 7,
-        Describe = 8,
-        ClusterAction = 9,
-        DescribeConfigs = 10,
-        AlterConfigs = 11,
-        IdempotentWrite = 12,
-        CreateTokens = 13,
-        DescribeTokens = 14,
-        TwoPhaseCommit = 15,
-    }
-}
-
-numbered! {
-    /// What something is done to; the numbers are Kafka's (`ResourceType`).
-    Resource {
-        Topic = 2,
-        Group = 3,
-        Cluster = 4,
-        TransactionalId = 5,
-        DelegationToken = 6,
-        User = 7,
-    }
-}
-
-/// The name of the one resource that is a cluster.
-pub const CLUSTER: &str = "kafka-cluster";
+pub use tidelog_proto_kafka::acl::{CLUSTER, Operation, ResourceType};
 
 /// An operation on a kind of resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Right {
     pub operation: Operation,
-    pub resource: Resource,
-}
-
-impl Resource {
-    /// All that can be done to one.
-    pub const fn operations(self) -> &'static [Operation] {
-        use Operation::*;
-        match self {
-            Resource::Topic => &[
-                Read,
-                Write,
-                Create,
-                Delete,
-                Alter,
-                Describe,
-                DescribeConfigs,
-                AlterConfigs,
-            ],
-            Resource::Group => &[Read, Delete, Describe, DescribeConfigs, AlterConfigs],
-            Resource::Cluster => &[
-                Create,
-                Alter,
-                Describe,
-                ClusterAction,
-                DescribeConfigs,
-                AlterConfigs,
-                IdempotentWrite,
-            ],
-            Resource::TransactionalId => &[Describe, Write, TwoPhaseCommit],
-            Resource::DelegationToken => &[Describe],
-            Resource::User => &[CreateTokens, DescribeTokens],
-        }
-    }
-}
-
-impl Operation {
-    /// Whether a rule that allows this allows `asked` as well. One that denies it denies no more.
-    pub const fn implies(self, asked: Operation) -> bool {
-        use Operation::*;
-        match asked {
-            Describe => matches!(self, Read | Write | Delete | Alter),
-            DescribeConfigs => matches!(self, AlterConfigs),
-            _ => false,
-        }
-    }
+    pub resource: ResourceType,
 }
 
 impl fmt::Display for Right {

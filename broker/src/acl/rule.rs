@@ -1,7 +1,7 @@
 //! A rule: who may, or may not, do what to what. Kafka calls it an ACL.
 
 use super::principal::Principal;
-use super::rights::{Operation, Resource};
+use super::rights::{Operation, ResourceType};
 use std::fmt;
 use std::net::IpAddr;
 use tidelog_values::hosts;
@@ -13,7 +13,7 @@ pub const EVERYONE: &str = "User:*";
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Rule {
-    pub resource: Resource,
+    pub resource: ResourceType,
     pub pattern: Pattern,
     /// `User:NAME`, or [`EVERYONE`].
     pub principal: String,
@@ -57,9 +57,7 @@ impl Rule {
 
     /// Whether it says anything about that operation.
     pub fn is_about(&self, operation: Operation) -> bool {
-        self.operation == operation
-            || self.operation == Operation::All
-            || (!self.denies && self.operation.implies(operation))
+        self.operation.covers(operation, self.denies)
     }
 }
 

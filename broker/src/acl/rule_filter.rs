@@ -1,6 +1,6 @@
 //! Finds rules by what they say, as administrators ask for them (Kafka's `AclBindingFilter`).
 
-use super::rights::{Operation, Resource};
+use super::rights::{Operation, ResourceType};
 use super::rule::{Pattern, Rule};
 use super::rule_index::Rules;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use std::sync::Arc;
 /// What a rule has to say to be found; `None`: anything.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct RuleFilter {
-    pub resource: Option<Resource>,
+    pub resource: Option<ResourceType>,
     pub name: Option<String>,
     pub patterns: Patterns,
     pub principal: Option<String>,
@@ -155,7 +155,7 @@ mod tests {
             name in "[ab*]{1,4}",
         ) {
             let filter = RuleFilter {
-                resource: Some(Resource::Topic),
+                resource: Some(ResourceType::Topic),
                 name: Some(name.clone()),
                 patterns: Patterns::Match,
                 ..RuleFilter::default()
@@ -164,7 +164,7 @@ mod tests {
             let rest: Vec<_> = rules.iter().filter(|r| !found.contains(r)).cloned().collect();
             let judge = |rules: &[Arc<Rule>]| {
                 let who = (&Principal::named("ann"), [127, 0, 0, 1].into());
-                RuleIndex::of(rules).judge(who, Operation::Read, (Resource::Topic, &name))
+                RuleIndex::of(rules).judge(who, Operation::Read, (ResourceType::Topic, &name))
             };
             prop_assert_eq!(judge(&rest), Verdict::NoRules);
             let all: Vec<_> = rules.iter().cloned().collect();

@@ -1,7 +1,7 @@
 //! Finds the rules for a name and a user among thousands.
 
 use super::principal::Principal;
-use super::rights::{Operation, Resource};
+use super::rights::{Operation, ResourceType};
 use super::rule::{ANY, EVERYONE, Pattern, Rule};
 use super::shared_map::SharedMap;
 use super::shared_set::SharedSet;
@@ -28,11 +28,11 @@ pub struct RuleIndex {
     /// How many there are of each pattern, whoever they are for.
     patterns: SharedMap<usize>,
     /// How many prefixed ones there are, by the length of the prefix in bytes.
-    lengths: BTreeMap<(Resource, usize), usize>,
+    lengths: BTreeMap<(ResourceType, usize), usize>,
 }
 
 /// Which names a pattern is for: a prefix, if it is one, and its text.
-type Names<'a> = (Resource, bool, &'a str);
+type Names<'a> = (ResourceType, bool, &'a str);
 
 fn names(rule: &Rule) -> Names<'_> {
     let is_prefix = matches!(rule.pattern, Pattern::Prefixed(_));
@@ -49,8 +49,8 @@ fn hash(begun: u64, text: &str) -> u64 {
 }
 
 /// Where the hash of such names begins.
-fn begun(resource: Resource, is_prefix: bool) -> u64 {
-    let kind = (resource as u64) << 1 | u64::from(is_prefix);
+fn begun(resource: ResourceType, is_prefix: bool) -> u64 {
+    let kind = (resource.number() as u64) << 1 | u64::from(is_prefix);
     (BASIS ^ kind).wrapping_mul(PRIME)
 }
 
@@ -120,7 +120,7 @@ impl RuleIndex {
         &self,
         (principal, address): (&Principal, IpAddr),
         operation: Operation,
-        (resource, name): (Resource, &str),
+        (resource, name): (ResourceType, &str),
     ) -> Verdict {
         let principals = [principal.as_text(), EVERYONE].map(|text| (text, hash(BASIS, text)));
         let mut verdict = Verdict::NoRules;
@@ -151,7 +151,7 @@ impl RuleIndex {
     /// The patterns of rules that are for a name, with their hashes.
     fn covering<'a>(
         &'a self,
-        resource: Resource,
+        resource: ResourceType,
         name: &'a str,
     ) -> impl Iterator<Item = (Names<'a>, u64)> {
         let literal = [name, ANY]
@@ -185,7 +185,7 @@ pub(super) mod strategies {
             true => Pattern::Prefixed(name),
             false => Pattern::Literal(name),
         });
-        let resource = prop::sample::select(&[Resource::Topic, Resource::Group][..]);
+        let resource = prop::sample::select(&[ResourceType::Topic, ResourceType::Group][..]);
         let operation = prop::sample::select(Operation::EVERY);
         let principal = prop::sample::select(&["User:ann", "User:bob", EVERYONE][..]);
         let host = prop::sample::select(&["*", "127.0.0.1", "::1", "nonsense"][..]);
@@ -214,7 +214,7 @@ mod tests {
         rules: &[Arc<Rule>],
         (principal, address): (&Principal, IpAddr),
         operation: Operation,
-        (resource, name): (Resource, &str),
+        (resource, name): (ResourceType, &str),
     ) -> Option<bool> {
         let covers = |r: &&Arc<Rule>| r.resource == resource && r.pattern.covers(name);
         let covering: Vec<_> = rules.iter().filter(covers).collect();
@@ -234,7 +234,7 @@ mod tests {
         ) {
             let address: IpAddr = if is_local { [127, 0, 0, 1] } else { [10, 0, 0, 1] }.into();
             let ann = Principal::named("ann");
-            let (who, what) = ((&ann, address), (Resource::Topic, &*name));
+            let (who, what) = ((&ann, address), (ResourceType::Topic, &*name));
             let verdict = |index: &RuleIndex| match index.judge(who, operation, what) {
                 Verdict::Allowed(_) => Some(true),
                 Verdict::Denied(_) | Verdict::Unmentioned => Some(false),

@@ -11,14 +11,13 @@ mod event;
 mod file;
 mod queue;
 
-use crate::acl::principal::Principal;
-use crate::acl::rights::Right;
+use crate::acl::Principal;
+use crate::acl::Right;
 use crate::blocking::blocking;
-use crate::clock::now_ms;
 use crate::config::BrokerConfig;
 use crate::listeners::listener::Listener;
 use crate::listeners::session::Session;
-use crate::security::access_control::Decision;
+use crate::security::Decision;
 use denials::DenialBudgets;
 use event::{Event, Kind, Outcome, lost_line, reason, short, short_asked};
 use file::LogFile;
@@ -32,6 +31,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
+use tidelog_values::clock::now_ms;
 
 /// Memory of events that wait.
 const QUEUE_BYTES: usize = 4 << 20;

@@ -1,5 +1,5 @@
 use super::*;
-use crate::acl::{Operation, Resource};
+use crate::acl::{Operation, ResourceType};
 use crate::security::Reason;
 use std::cell::Cell;
 use std::fs;
@@ -102,7 +102,7 @@ fn permissions_are_noted_only_if_asked_for() {
         let ann = Session::new(Principal::named("ann"), peer, Arc::new(listener));
         let right = Right {
             operation: Operation::Read,
-            resource: Resource::Topic,
+            resource: ResourceType::Topic,
         };
         for (is_allowed, reason) in [(true, Reason::SuperUser), (false, Reason::Unmentioned)] {
             let decision = Decision { is_allowed, reason };
@@ -135,7 +135,7 @@ fn decide(audit: &Audit, user: &str, count: u64, is_allowed: bool) {
     let session = Session::new(Principal::named(user), ([127, 0, 0, 1], 5).into(), listener);
     let right = Right {
         operation: Operation::Describe,
-        resource: Resource::Topic,
+        resource: ResourceType::Topic,
     };
     let reason = Reason::NoRules;
     let decision = Decision { is_allowed, reason };

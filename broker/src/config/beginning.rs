@@ -1,10 +1,10 @@
 //! Where a share group begins in a partition that it has not read yet
 //! (`share.auto.offset.reset`).
 
-use crate::clock::now_ms;
 use std::str::FromStr;
 use tidelog_storage::error::StorageError;
 use tidelog_storage::log::PartitionLog;
+use tidelog_values::clock::now_ms;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Beginning {

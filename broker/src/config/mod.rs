@@ -51,6 +51,9 @@ pub const MAINTENANCE: &str = broker_name("broker.maintenance");
 /// The setting of one broker that moves all replicas away from it.
 pub const DECOMMISSION: &str = broker_name("broker.decommission");
 
+/// The current and the former name of renamed settings. Setting one sets both.
+pub const ALIASES: [[&str; 2]; 1] = [["replica.idle.after.ms", "replica.rest.after.ms"]];
+
 /// Broker settings that were changed at run time: those of one broker, and under `None` the
 /// defaults of all brokers.
 pub type BrokerConfigs = BTreeMap<Option<BrokerId>, BTreeMap<String, String>>;
@@ -232,6 +235,12 @@ impl BrokerConfig {
         };
         let kept = written(setting, value);
         let kept = kept.map_err(|reason| invalid(name, value, &source, reason))?;
+        let aliased = ALIASES.iter().find(|names| names.contains(&setting.name));
+        for name in aliased.into_iter().flatten() {
+            self.fixed.set(name, &kept);
+            self.values
+                .insert(name, (kept.clone().into(), source.clone()));
+        }
         if setting.scope == Scope::Static && !self.fixed.set(setting.name, &kept) {
             let reason = "cannot be read".to_owned();
             return Err(invalid(name, value, &source, reason));
@@ -336,6 +345,16 @@ fn setting_of_variable(variable: &str) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_former_name_of_a_setting_sets_the_current_one() {
+        let environment = [("TIDELOG_REPLICA_REST_AFTER_MS".to_owned(), "7".to_owned())];
+        let load = |set: &[String]| BrokerConfig::load(None, environment.clone().into_iter(), set);
+        let config = load(&[]).expect("valid");
+        assert_eq!(config.fixed.replica_idle_after_ms, Some(7));
+        let config = load(&["replica.idle.after.ms=9".to_owned()]).expect("valid");
+        assert_eq!(config.given("replica.rest.after.ms"), Some("9"));
+    }
 
     fn load(file: &str, env: &[(&str, &str)], set: &[&str]) -> Result<BrokerConfig, ConfigError> {
         let dir = tempfile::tempdir().expect("temporary folder");

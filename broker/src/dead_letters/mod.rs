@@ -9,7 +9,6 @@ mod letters;
 pub mod send;
 
 use crate::blocking::blocking;
-use crate::clock::now_ms;
 use crate::cluster::Cluster;
 use crate::config::table::GroupValues;
 use crate::dead_letters::letters::{Letters, Origin, Terms};
@@ -26,6 +25,7 @@ use tidelog_replication::{GroupId, Partition, Role};
 use tidelog_storage::batch::BatchHeader;
 use tidelog_storage::error::StorageError;
 use tidelog_storage::log::{PartitionLog, ShareState, Slice};
+use tidelog_values::clock::now_ms;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
@@ -165,7 +165,7 @@ enum Outcome {
 impl Writer {
     /// Until none are left, or another broker leads the partition.
     async fn run(mut self, mut changes: watch::Receiver<u64>) {
-        let broker = self.appender.clone();
+        let appender = self.appender.clone();
         let waiting = &appender.shares.dead_letters;
         let mut pause = RETRY_MIN;
         loop {

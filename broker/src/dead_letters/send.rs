@@ -9,6 +9,7 @@ use crate::shares::dead_letters::topic;
 use crate::shares::dead_letters::topic::Trouble;
 use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
+use std::sync::Arc;
 use std::time::Duration;
 use tidelog_storage::batch::BatchError;
 use tokio::time::timeout;

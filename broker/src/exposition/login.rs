@@ -8,19 +8,23 @@ use std::sync::atomic::{AtomicU64, Ordering};
 type Count = fn(&Gate) -> &AtomicU64;
 
 pub const METRICS: [(&str, &str, Count); 4] = [
-    ("logins", "Clients that have logged in", |gate| {
-        &gate.accepted
-    }),
     (
-        "renewed_logins",
+        "successful_authentications",
+        "Clients that have logged in",
+        |gate| &gate.accepted,
+    ),
+    (
+        "reauthentications",
         "Logins renewed on a connection that goes on",
         |gate| &gate.renewed,
     ),
-    ("refused_logins", "Clients that could not log in", |gate| {
-        &gate.refused
-    }),
     (
-        "expired_logins",
+        "failed_authentications",
+        "Clients that could not log in",
+        |gate| &gate.refused,
+    ),
+    (
+        "expired_authentications",
         "Connections closed because a login had not been renewed",
         |gate| &gate.expired,
     ),

@@ -7,6 +7,7 @@ pub mod page;
 mod process;
 mod quotas;
 mod records;
+mod renamed;
 mod shares;
 #[cfg(test)]
 mod tests;

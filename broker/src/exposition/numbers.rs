@@ -1,6 +1,6 @@
 //! What is one number for the whole broker, read when somebody asks for the page.
 
-use crate::audit::Counts;
+use crate::audit;
 use crate::broker::Broker;
 use crate::cluster::Cluster;
 use crate::health::Health;
@@ -16,7 +16,7 @@ pub struct Seen<'a> {
     broker: &'a Broker,
     node: &'a NodeMetrics,
     telemetry: telemetry::Counts,
-    audit: AuditCounts,
+    audit: audit::Counts,
     /// Total and free bytes.
     disk: (u64, u64),
 }
@@ -38,14 +38,14 @@ pub const GAUGES: [Number; 18] = [
         "Partitions of the cluster without a leader, as far as this broker knows",
         |seen| leaderless(&seen.broker.cluster),
     ),
-    ("groups", "Raft groups with a replica here", |seen| {
+    ("raft_groups", "Raft groups with a replica here", |seen| {
         seen.node.groups
     }),
-    ("groups_led", "Raft groups led from here", |seen| {
+    ("raft_groups_led", "Raft groups led from here", |seen| {
         seen.node.groups_led
     }),
     (
-        "groups_at_rest",
+        "raft_groups_idle",
         "Replicas here that nothing was asked of for long, and that take little memory",
         |seen| seen.node.groups_at_rest,
     ),
@@ -152,7 +152,7 @@ pub const COUNTERS: [Number; 16] = [
         seen.node.journal.bytes
     }),
     (
-        "journal_referred_bytes",
+        "journal_referenced_bytes",
         "Bytes of records that went to segments only, as the journal refers to them",
         |seen| seen.node.journal.referred_bytes,
     ),
@@ -162,7 +162,7 @@ pub const COUNTERS: [Number; 16] = [
         |seen| seen.node.journal.records,
     ),
     (
-        "telemetry_left_out",
+        "telemetry_dropped",
         "Series that clients sent and that are not kept, as they are too many or too long",
         |seen| seen.telemetry.left_out,
     ),

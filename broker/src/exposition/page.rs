@@ -1,6 +1,6 @@
 //! The page at `/metrics`.
 
-use super::{login, numbers, process, quotas, records, shares, tls};
+use super::{login, numbers, process, quotas, records, renamed, shares, tls};
 use crate::broker::Broker;
 use std::fmt::Write as _;
 use tidelog_storage::journal::JournalMetrics;
@@ -30,6 +30,7 @@ pub fn render(broker: &Broker) -> String {
         &broker.cluster.metadata.load(),
     );
     process::render(&mut text);
+    renamed::append_former_names(&mut text);
     broker.telemetry.render(&mut text);
     text.push_str(end);
     text

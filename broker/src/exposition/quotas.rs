@@ -9,12 +9,12 @@ type Read = fn(&Pauses) -> String;
 /// Name, meaning, value.
 pub const METRICS: [(&str, &str, Read); 2] = [
     (
-        "quota_pauses",
+        "quota_throttles",
         "Pauses of clients and addresses beyond their quotas, of the 200 that paused last",
         |pauses| pauses.times.to_string(),
     ),
     (
-        "quota_pause_seconds",
+        "quota_throttle_seconds",
         "How long these pauses were, all together",
         |pauses| format!("{:.3}", pauses.total_ms as f64 / 1000.0),
     ),
@@ -64,11 +64,11 @@ mod tests {
         render(&mut text, &quotas);
         let labels = r#"{quota="producer_byte_rate",user="an\"n",client_id="a\n\\"}"#;
         assert!(
-            text.contains(&format!("tidelog_quota_pauses_total{labels} 1\n")),
+            text.contains(&format!("tidelog_quota_throttles_total{labels} 1\n")),
             "{text}"
         );
         assert!(text.contains(&format!(
-            "tidelog_quota_pause_seconds_total{labels} 1.500\n"
+            "tidelog_quota_throttle_seconds_total{labels} 1.500\n"
         )));
     }
 }

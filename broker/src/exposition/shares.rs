@@ -3,10 +3,10 @@
 
 use super::quotas::escaped;
 use crate::broker::Broker;
-use crate::clock::now_ms;
 use crate::shares::QueueStatus;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use tidelog_values::clock::now_ms;
 use uuid::Uuid;
 
 /// One group in all partitions of one topic.
@@ -60,7 +60,7 @@ pub const METRICS: [(&str, &str, &str, Read); 8] = [
         |queues| vec![("", queues.in_flight.to_string())],
     ),
     (
-        "share_group_tried",
+        "share_group_released",
         "gauge",
         "Records that came back and wait to be handed out again",
         |queues| vec![("", queues.tried.to_string())],
@@ -84,7 +84,7 @@ pub const METRICS: [(&str, &str, &str, Read); 8] = [
         |queues| vec![("", queues.redelivered.to_string())],
     ),
     (
-        "share_group_done",
+        "share_group_completed",
         "counter",
         "Records that a share group is done with, by how: rejected and exhausted ones were given up, \
          lost ones were deleted before anybody was done with them",
@@ -174,7 +174,7 @@ mod tests {
             "tidelog_share_group_lag{group=\"g\"} 12\n",
             "tidelog_share_group_in_flight{group=\"g\"} 6\n",
             "tidelog_share_group_oldest_lock_seconds{group=\"g\"} 20.000\n",
-            "tidelog_share_group_done_total{group=\"g\",how=\"rejected\"} 3\n",
+            "tidelog_share_group_completed_total{group=\"g\",how=\"rejected\"} 3\n",
         ] {
             assert!(text.contains(line), "{line} in {text}");
         }

@@ -1,26 +1,80 @@
-use crate::metrics::*;
+use super::*;
+use crate::metrics::Metrics;
 use regex::Regex;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
 use std::path::Path;
+use std::time::Duration;
 
-/// What `/metrics` may have, without the endings of series.
-fn names() -> BTreeSet<String> {
+/// The type and the help text of every metric family, by name.
+fn families() -> BTreeMap<String, (String, String)> {
+    let mut families = BTreeMap::new();
+    let mut add = |prefix: &str, name: &str, kind: &str, help: &str| {
+        let help = help.trim_end_matches('.').to_owned();
+        families.insert(format!("{prefix}{name}"), (kind.to_owned(), help));
+    };
     let metrics = Metrics::new();
     metrics.request("Produce", Duration::ZERO, 0, 0);
     let text = metrics.encode();
-    let counted = text.lines().filter_map(|line| line.strip_prefix("# TYPE "));
-    let counted = counted.filter_map(|line| line.split(' ').next());
-    let mut names: BTreeSet<String> = counted.map(str::to_owned).collect();
-    names.insert(page::JOURNAL_SYNC.to_owned());
-    let read = (numbers::GAUGES.iter().chain(&numbers::COUNTERS)).map(|m| m.0);
-    let read = read.chain(tls::METRICS.iter().map(|m| m.0));
-    let read = read.chain(quotas::METRICS.iter().map(|m| m.0));
-    let read = read.chain(login::METRICS.iter().map(|m| m.0));
-    let read = read.chain(shares::METRICS.iter().map(|m| m.0));
-    let read = read.chain(records::METRICS.iter().map(|m| m.0));
-    names.extend(read.map(|name| format!("tidelog_{name}")));
-    names.extend(process::METRICS.iter().map(|m| format!("process_{}", m.0)));
-    names
+    let lines = |prefix| {
+        text.lines()
+            .filter_map(move |line| line.strip_prefix(prefix)?.split_once(' '))
+    };
+    for ((name, help), (_, kind)) in lines("# HELP ").zip(lines("# TYPE ")) {
+        add("", name, kind, help);
+    }
+    add(
+        "",
+        page::JOURNAL_SYNC,
+        "histogram",
+        "Duration of journal syncs",
+    );
+    let own = (numbers::GAUGES.iter().map(|m| (m.0, "gauge", m.1)))
+        .chain(numbers::COUNTERS.iter().map(|m| (m.0, "counter", m.1)))
+        .chain(tls::METRICS.iter().map(|m| (m.0, m.1, m.3)))
+        .chain(quotas::METRICS.iter().map(|m| (m.0, "counter", m.1)))
+        .chain(login::METRICS.iter().map(|m| (m.0, "counter", m.1)))
+        .chain(shares::METRICS.iter().map(|m| (m.0, m.1, m.2)))
+        .chain(records::METRICS.iter().map(|m| (m.0, "gauge", m.1)));
+    own.for_each(|(name, kind, help)| add("tidelog_", name, kind, help));
+    for (name, kind, _, help) in process::METRICS {
+        add("process_", name, kind, help);
+    }
+    families
+}
+
+fn names() -> BTreeSet<String> {
+    families().into_keys().collect()
+}
+
+#[test]
+fn the_metrics_reference_is_current() {
+    let mut expected = "# Metrics\n\n\
+        Each broker serves these at `/metrics`. A metric with labels appears once it has a series. \
+        [Monitoring](../guides/monitoring.md) says which ones to watch.\n\n\
+        | Metric | Type | Meaning |\n|---|---|---|\n"
+        .to_owned();
+    for (name, (kind, help)) in families() {
+        let suffix = if kind == "counter" { "_total" } else { "" };
+        let _ = writeln!(expected, "| `{name}{suffix}` | {kind} | {help} |");
+    }
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/metrics.md");
+    if std::env::var_os("UPDATE_DOCS").is_some() {
+        std::fs::write(&path, &expected).expect("the reference is writable");
+    }
+    assert!(
+        std::fs::read_to_string(path).is_ok_and(|current| current == expected),
+        "docs/reference/metrics.md is outdated: run UPDATE_DOCS=1 cargo test -p tidelog-broker"
+    );
+}
+
+#[test]
+fn every_renamed_metric_exists_under_its_current_name() {
+    let known = names();
+    for (current, former) in renamed::RENAMED {
+        assert!(known.contains(&format!("tidelog_{current}")), "{current}");
+        assert!(!known.contains(&format!("tidelog_{former}")), "{former}");
+    }
 }
 
 #[test]

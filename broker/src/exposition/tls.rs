@@ -24,7 +24,7 @@ pub const METRICS: [(&str, &str, &str, &str, Read); 3] = [
         |tls| tls.failed_reloads.load(Ordering::Relaxed) as i64,
     ),
     (
-        "tls_refused_connections",
+        "tls_rejected_connections",
         "counter",
         "_total",
         "Clients with which there was no handshake",

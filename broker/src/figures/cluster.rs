@@ -4,60 +4,32 @@
 use super::Collector;
 use super::told::{self, NAMED_MAX};
 use crate::blocking::blocking;
+use crate::config::Address;
 use crate::metadata::BrokerMeta;
-use crate::peer_calls::{
-    self, AskFigures, FiguresAsked, PeerCall, ToldFigures, ToldSeries, TopicIndex,
-};
+use crate::peer_calls::{self, AskFigures, FiguresAsked, PeerCall, ToldFigures};
 use crate::topic_name::is_internal;
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use tidelog_broker_api::figures::{Broker, Cluster, Series, Told};
+use tidelog_proto_kafka::TopicPartition;
 use tidelog_replication::BrokerId;
 
 /// A broker that takes longer is shown without what it would have said.
 const CALL_LIMIT: Duration = Duration::from_secs(1);
 
-#[derive(Debug, Default)]
-pub struct ClusterState {
-    pub id: String,
-    /// Leader of the metadata group.
-    pub controller: Option<BrokerId>,
-    /// Without those that the cluster has made for itself.
-    pub topics: usize,
-    pub partitions: usize,
-    pub leaderless: usize,
-    pub first_leaderless: Vec<TopicIndex>,
-    pub moving: usize,
-    /// All that are registered, by id.
-    pub brokers: Vec<BrokerState>,
-}
-
-#[derive(Debug)]
-pub struct BrokerState {
-    pub meta: BrokerMeta,
-    /// Why it cannot be spoken to.
-    pub trouble: Option<String>,
-    pub in_maintenance: bool,
-    /// It is decommissioned.
-    pub is_leaving: bool,
-    pub leads: usize,
-    pub replicas: usize,
-    /// `None` when it does not answer, or is of a build that does not know the question.
-    pub told: Option<ToldFigures>,
-}
-
 /// Looks here, and asks all brokers.
-pub async fn look(collector: &Collector) -> ClusterState {
+pub async fn look(collector: &Collector) -> Cluster {
     let mut state = blocking(|| known_here(collector));
     let asked = state.brokers.iter().map(|other| async {
         if other.trouble.is_some() {
             return None;
         }
-        ask(collector, other.meta.id, FiguresAsked::Broker(())).await
+        ask(collector, BrokerId(other.id), FiguresAsked::Broker(())).await
     });
     let told = join_all(asked).await;
     for (other, told) in state.brokers.iter_mut().zip(told) {
-        other.told = told;
+        other.told = told.map(Told::from);
     }
     state
 }
@@ -80,23 +52,41 @@ pub async fn ask_all(collector: &Collector, asked: &FiguresAsked) -> Vec<(Broker
     join_all(asked).await.into_iter().flatten().collect()
 }
 
-/// The series that brokers have of one topic or group, by what they show.
-pub async fn series(collector: &Collector, asked: &FiguresAsked) -> BTreeMap<i32, Vec<ToldSeries>> {
-    let mut all: BTreeMap<i32, Vec<ToldSeries>> = BTreeMap::new();
-    for (_, told) in ask_all(collector, asked).await {
-        for series in told.series {
-            all.entry(series.figure).or_default().push(series);
+/// The series of one topic or group, each summed over the brokers that recorded it.
+pub async fn series(collector: &Collector, request: &FiguresAsked) -> Vec<Series> {
+    let mut by_kind: BTreeMap<i32, Vec<Series>> = BTreeMap::new();
+    for (_, report) in ask_all(collector, request).await {
+        for series in report.series {
+            by_kind
+                .entry(series.figure)
+                .or_default()
+                .push(series.into());
         }
     }
-    all
+    let sum = |parts: &Vec<Series>| Series::sum(&parts.iter().collect::<Vec<_>>());
+    by_kind.values().map(sum).collect()
 }
 
-fn known_here(collector: &Collector) -> ClusterState {
+/// The address of the broker's first listener.
+fn client_address(broker: &BrokerMeta) -> String {
+    let only = || Address {
+        host: broker.host.clone(),
+        port: broker.port,
+    };
+    let first = broker.endpoints.first();
+    first
+        .map_or_else(only, |endpoint| endpoint.address.clone())
+        .to_string()
+}
+
+fn known_here(collector: &Collector) -> Cluster {
     let cluster = &collector.cluster;
     let (node, image) = (&cluster.node, cluster.metadata.load());
     let (in_maintenance, leaving) = (image.in_maintenance(), image.leaving());
-    let brokers = image.brokers.values().map(|meta| BrokerState {
-        meta: meta.clone(),
+    let brokers = image.brokers.values().map(|meta| Broker {
+        id: meta.id.0,
+        address: client_address(meta),
+        rack: meta.rack.clone(),
         trouble: node.trouble_with(meta.id),
         in_maintenance: in_maintenance.contains(&meta.id),
         is_leaving: leaving.contains(&meta.id),
@@ -104,16 +94,16 @@ fn known_here(collector: &Collector) -> ClusterState {
         replicas: 0,
         told: None,
     });
-    let mut state = ClusterState {
+    let mut state = Cluster {
         id: image.cluster_id.clone(),
-        controller: node.metadata_leader(),
+        controller: node.metadata_leader().map(|id| id.0),
         topics: image
             .topics
             .keys()
             .filter(|name| !is_internal(name))
             .count(),
         brokers: brokers.collect(),
-        ..ClusterState::default()
+        ..Cluster::default()
     };
     let place = |id: &BrokerId| image.brokers.keys().position(|known| known == id);
     for topic in image.topics.values() {
@@ -131,12 +121,12 @@ fn known_here(collector: &Collector) -> ClusterState {
                 }
                 continue;
             }
-            state.leaderless += 1;
-            if state.first_leaderless.len() < NAMED_MAX {
-                state.first_leaderless.push(TopicIndex {
-                    topic: topic.name.clone(),
-                    partition: index as i32,
-                });
+            state.leaderless.0 += 1;
+            if state.leaderless.1.len() < NAMED_MAX {
+                state
+                    .leaderless
+                    .1
+                    .push(TopicPartition::new(&*topic.name, index as i32));
             }
         }
     }

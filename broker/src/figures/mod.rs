@@ -8,6 +8,7 @@
 
 mod assignments;
 pub mod cluster;
+mod convert;
 mod lag;
 mod leading;
 mod ring;
@@ -15,7 +16,9 @@ pub mod sample;
 mod times;
 pub mod told;
 
-use crate::clock::now_ms;
+pub use tidelog_broker_api::figures::Figure;
+use tidelog_values::clock::now_ms;
+
 use crate::cluster::Cluster;
 use crate::coordinator::Coordinator;
 use crate::coordinator::group::GroupShard;
@@ -31,32 +34,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use times::Times;
 use uuid::Uuid;
-
-/// What is remembered of a broker as a whole. Others are told the numbers, which never change.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Enumeration)]
-#[repr(i32)]
-pub enum Figure {
-    /// Written to partitions that it leads, a second.
-    RecordsWritten = 0,
-    BytesWritten = 1,
-    /// Sent to consumers, a second.
-    RecordsRead = 2,
-    BytesRead = 3,
-    /// Answered, a second.
-    Requests = 4,
-    /// Milliseconds from a produce request to its answer.
-    ProduceP50 = 5,
-    ProduceP99 = 6,
-    /// Milliseconds to find records for a consumer, without the wait for new ones.
-    FetchP50 = 7,
-    FetchP99 = 8,
-    /// Bytes of its replicas.
-    Stored = 9,
-    /// Partitions that it leads.
-    Led = 10,
-    /// Records that the groups it coordinates have not read.
-    Lag = 11,
-}
 
 /// Figures of one topic or group; see [`ToldSeries::figure`].
 const ONLY: i32 = 0;

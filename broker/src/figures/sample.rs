@@ -4,7 +4,6 @@ use super::Collector;
 use super::ring::STEP_MS;
 use super::{FIRST, Figure, Memory, lag};
 use crate::blocking::blocking;
-use crate::clock::now_ms;
 use crate::cluster::Cluster;
 use crate::peer_calls::ToldLag;
 use crate::topic_name::is_internal;
@@ -14,6 +13,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use tidelog_replication::{Partition, Role};
 use tidelog_storage::log::{INDEX_STEP_MAX, PartitionLog};
+use tidelog_values::clock::now_ms;
 use tokio::sync::watch;
 use uuid::Uuid;
 

@@ -1,85 +1,83 @@
-//! What pages show of the cluster and of the last hour, to those who may see it.
+//! The statistics of the cluster, limited to what a user is authorized to describe.
 
-use super::{FrontEnd, User};
-use crate::acl::{CLUSTER, Operation, Resource};
-use crate::figures::cluster::{self, ClusterState};
-use crate::peer_calls::{FiguresAsked, ReplicasAsked, ToldReplica, ToldSeries, TopicIndex};
-use std::collections::{BTreeMap, HashMap};
-use tidelog_replication::BrokerId;
+use super::FrontEnd;
+use crate::acl::{CLUSTER, Operation, ResourceType};
+use crate::figures::cluster;
+use crate::peer_calls::{FiguresAsked, ReplicasAsked};
+use std::collections::HashMap;
+use tidelog_broker_api::figures::{Cluster, Replica, Series};
+use tidelog_broker_api::{House as _, Person};
+use tidelog_proto_kafka::TopicPartition;
 
 impl FrontEnd {
-    fn sees_cluster(&self, user: &User) -> bool {
-        self.may(user, Operation::Describe, (Resource::Cluster, CLUSTER))
+    fn can_describe(&self, user: &Person, resource_type: ResourceType, name: &str) -> bool {
+        self.may(user, Operation::Describe, (resource_type, name))
     }
 
-    /// How the cluster is; `None` for who may not describe it.
-    pub async fn cluster(&self, user: &User) -> Option<ClusterState> {
-        if !self.sees_cluster(user) {
+    pub(super) async fn cluster_state(&self, user: &Person) -> Option<Cluster> {
+        if !self.can_describe(user, ResourceType::Cluster, CLUSTER) {
             return None;
         }
-        let mut state = cluster::look(self.broker()).await;
-        // Numbers are for all who see the cluster, names for who may see what has them.
-        let sees = |kind, name: &str| self.may(user, Operation::Describe, (kind, name));
-        let sees_topic = |place: &TopicIndex| sees(Resource::Topic, &place.topic);
-        state.first_leaderless.retain(sees_topic);
-        for told in state.brokers.iter_mut().filter_map(|b| b.told.as_mut()) {
-            told.first_behind.retain(sees_topic);
-            told.busiest
-                .retain(|busy| sees(Resource::Topic, &busy.topic));
-            told.latest
-                .retain(|late| sees(Resource::Group, &late.group));
-            told.stuck
-                .retain(|stuck| sees(Resource::Group, &stuck.group));
+        let mut state = cluster::look(&self.broker().figures).await;
+        // Describe on the cluster reveals counts. Names need Describe on the topic or group.
+        let sees_topic = |name: &str| self.can_describe(user, ResourceType::Topic, name);
+        let sees_group = |name: &str| self.can_describe(user, ResourceType::Group, name);
+        state.leaderless.1.retain(|one| sees_topic(&one.topic));
+        for report in state.brokers.iter_mut().filter_map(|b| b.told.as_mut()) {
+            report.behind.1.retain(|one| sees_topic(&one.topic));
+            report.busiest.retain(|one| sees_topic(&one.topic));
+            report.latest.retain(|one| sees_group(&one.group));
+            report.stuck.retain(|one| sees_group(&one.group));
         }
         Some(state)
     }
 
-    /// What was written to a topic, as each leader of its partitions remembers it; empty for who
-    /// may not describe the topic.
-    pub async fn of_topic(&self, user: &User, topic: &str) -> BTreeMap<i32, Vec<ToldSeries>> {
-        if !self.may(user, Operation::Describe, (Resource::Topic, topic)) {
-            return BTreeMap::new();
+    /// Records and bytes per second, over all leaders of the topic's partitions.
+    pub(super) async fn topic_series(&self, user: &Person, topic: &str) -> Vec<Series> {
+        if !self.can_describe(user, ResourceType::Topic, topic) {
+            return Vec::new();
         }
-        cluster::series(self.broker(), &FiguresAsked::Topic(topic.to_owned())).await
+        let request = FiguresAsked::Topic(topic.to_owned());
+        cluster::series(&self.broker().figures, &request).await
     }
 
-    /// The lag of a group, as its coordinators remember it; empty for who may not describe it.
-    pub async fn of_group(&self, user: &User, group: &str) -> BTreeMap<i32, Vec<ToldSeries>> {
-        if !self.may(user, Operation::Describe, (Resource::Group, group)) {
-            return BTreeMap::new();
+    /// The group's lag. A former coordinator contributes the time until it was replaced.
+    pub(super) async fn group_series(&self, user: &Person, group: &str) -> Vec<Series> {
+        if !self.can_describe(user, ResourceType::Group, group) {
+            return Vec::new();
         }
-        cluster::series(self.broker(), &FiguresAsked::Group(group.to_owned())).await
+        let request = FiguresAsked::Group(group.to_owned());
+        cluster::series(&self.broker().figures, &request).await
     }
 
-    /// The replicas of some partitions, on all brokers that answer; none for who may not describe
-    /// the cluster.
-    pub async fn replicas(
+    pub(super) async fn replica_sizes(
         &self,
-        user: &User,
-        of: &[TopicIndex],
-    ) -> Vec<(BrokerId, TopicIndex, ToldReplica)> {
-        if !self.sees_cluster(user) {
+        user: &Person,
+        partitions: &[TopicPartition],
+    ) -> Vec<Replica> {
+        if !self.can_describe(user, ResourceType::Cluster, CLUSTER) {
             return Vec::new();
         }
         let image = self.broker().cluster.metadata.load_full();
-        let groups = of.iter().filter_map(|place| {
-            let partitions = &image.topic(&place.topic)?.partitions;
-            let partition = partitions.get(usize::try_from(place.partition).ok()?)?;
-            Some((partition.group.0, place))
+        let groups = partitions.iter().filter_map(|partition| {
+            let all = &image.topic(&partition.topic)?.partitions;
+            let metadata = all.get(usize::try_from(partition.partition).ok()?)?;
+            Some((metadata.group.0, partition))
         });
-        let groups: HashMap<u64, &TopicIndex> = groups.collect();
-        let asked = FiguresAsked::Replicas(ReplicasAsked {
+        let groups: HashMap<u64, &TopicPartition> = groups.collect();
+        let request = FiguresAsked::Replicas(ReplicasAsked {
             groups: groups.keys().copied().collect(),
         });
-        let told = cluster::ask_all(self.broker(), &asked).await.into_iter();
-        let replicas = told.flat_map(|(broker, told)| {
-            let replicas = told.replicas.into_iter();
-            replicas.map(move |replica| (broker, replica))
-        });
-        let named = replicas.filter_map(|(broker, replica)| {
-            let place = groups.get(&replica.group)?;
-            Some((broker, (*place).clone(), replica))
-        });
-        named.collect()
+        let mut replicas = Vec::new();
+        for (broker, report) in cluster::ask_all(&self.broker().figures, &request).await {
+            replicas.extend(report.replicas.iter().filter_map(|replica| {
+                Some(Replica {
+                    broker: broker.0,
+                    partition: TopicPartition::clone(groups.get(&replica.group)?),
+                    bytes: i64::try_from(replica.bytes).unwrap_or(i64::MAX),
+                })
+            }));
+        }
+        replicas
     }
 }

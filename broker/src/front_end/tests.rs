@@ -27,12 +27,12 @@ async fn a_broker_that_has_not_caught_up_checks_no_password() {
         axum::Router::new()
     });
     let running = running.await.expect("it starts");
-    let user = User {
+    let user = Person {
         name: "ann".to_owned(),
-        peer: own,
+        address: own,
     };
     let front_end = front_end.recv().expect("a front end");
-    let refused = front_end.log_in(&user, "secret").await;
-    assert_eq!(refused, Err(LoginError::NotCaughtUp));
+    assert!(!front_end.can_authenticate());
+    assert!(!front_end.log_in(&user, "secret").await);
     running.stop().await;
 }

@@ -87,6 +87,10 @@ async fn serve_requests(
     let routes = TowerToHyperService::new(routes);
     let service = service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(ConnectInfo(caller));
+        request.extensions_mut().insert(tidelog_broker_api::Caller {
+            address: caller.address,
+            has_tls: caller.has_tls,
+        });
         // The body gets an idle timeout of its own.
         drop(activity.busy());
         let exchange = Arc::new(Exchange {

@@ -12,7 +12,7 @@
 pub mod access;
 pub mod client_metrics;
 pub mod command;
-mod deleted;
+pub(crate) mod deleted;
 pub mod features;
 pub mod image;
 pub mod machine;

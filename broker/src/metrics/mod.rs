@@ -76,7 +76,7 @@ impl Metrics {
     }
 
     /// What was counted, in OpenMetrics' text form; empty when that fails.
-    fn encode(&self) -> String {
+    pub(crate) fn encode(&self) -> String {
         let mut text = String::new();
         match encode(&mut text, &self.registry) {
             Ok(()) => text,

@@ -1,10 +1,10 @@
 //! Decides what a client may do: by the super users of the settings and the rules in the metadata,
 //! as Kafka's `StandardAuthorizer` does.
 
-use crate::acl::principal::Principal;
-use crate::acl::rights::{Operation, Resource};
-use crate::acl::rule::{Pattern, Rule};
-use crate::acl::rule_index::{RuleIndex, Rules, Verdict};
+use crate::acl::Principal;
+use crate::acl::{Operation, ResourceType};
+use crate::acl::{Pattern, Rule};
+use crate::acl::{RuleIndex, Rules, Verdict};
 use crate::config::BrokerConfig;
 use crate::metadata::MetadataImage;
 use arc_swap::ArcSwap;
@@ -114,7 +114,7 @@ impl AccessControl {
         &self,
         (principal, address): (&Principal, IpAddr),
         operation: Operation,
-        (resource, name): (Resource, &str),
+        (resource, name): (ResourceType, &str),
     ) -> Decision {
         if let Some(reason) = self.needs_no_rule(principal) {
             return Decision::allowed(reason);
@@ -141,7 +141,7 @@ impl AccessControl {
         &self,
         (principal, address): (&Principal, IpAddr),
         operation: Operation,
-        resource: Resource,
+        resource: ResourceType,
     ) -> Decision {
         if let Some(reason) = self.needs_no_rule(principal) {
             return Decision::allowed(reason);
@@ -227,7 +227,7 @@ mod tests {
                 None => Pattern::Literal((*name).to_owned()),
             };
             Arc::new(Rule {
-                resource: Resource::Topic,
+                resource: ResourceType::Topic,
                 pattern,
                 principal: format!("User:{principal}"),
                 host: "*".to_owned(),
@@ -252,7 +252,7 @@ mod tests {
 
     fn may(control: &AccessControl, user: &str, operation: Operation, topic: &str) -> bool {
         let who = (&Principal::named(user), HERE.into());
-        let what = (Resource::Topic, topic);
+        let what = (ResourceType::Topic, topic);
         control.decide(who, operation, what).is_allowed
     }
 
@@ -296,7 +296,7 @@ mod tests {
         let any = |rules: &[(&str, &str, Operation, bool)]| {
             let who = (&Principal::named("ann"), HERE.into());
             let decided =
-                control(&[ON, lenient], rules).decide_for_any(who, Write, Resource::Topic);
+                control(&[ON, lenient], rules).decide_for_any(who, Write, ResourceType::Topic);
             decided.is_allowed
         };
         assert!(any(&[]) && any(&[("bob", "a", Write, false)]));
@@ -308,7 +308,7 @@ mod tests {
         let any = |rules: &[(&str, &str, Operation, bool)]| {
             let who = (&Principal::named("ann"), HERE.into());
             let control = control(&[ON], rules);
-            let decided = control.decide_for_any(who, Write, Resource::Topic);
+            let decided = control.decide_for_any(who, Write, ResourceType::Topic);
             decided.is_allowed
         };
         assert!(!any(&[]) && !any(&[("bob", "a", Write, false)]));

@@ -1,7 +1,6 @@
 //! Logins by delegation token: SCRAM, with the token's id for the user and a password that follows
 //! from the id and the secret that all brokers share.
 
-use crate::clock::now_ms;
 use crate::metadata::MetadataImage;
 use crate::metadata::access::tokens::TokenRecord;
 use crate::metadata::access::users::{Credential, ScramHash};
@@ -9,6 +8,7 @@ use crate::security::sasl::credential;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use ring::hmac;
+use tidelog_values::clock::now_ms;
 
 /// What Kafka asks for at least. A password of 512 random bits needs no more.
 const ITERATIONS: u32 = 4096;

@@ -31,7 +31,6 @@ pub use line::{InLine, Waiting};
 use super::dead_letters::Source;
 use super::isolation::{self, Suspects};
 use super::{ShareError, Shares};
-use crate::clock::now_ms;
 use crate::cluster::Cluster;
 use crate::metadata::features::SHARE_VERSION;
 use crate::partitions::find::Found;
@@ -47,6 +46,7 @@ use std::sync::{Arc, Weak};
 use tidelog_replication::{GroupId, Partition, Role, Waiters};
 use tidelog_storage::error::StorageError;
 use tidelog_storage::log::{Run, ShareChange, ShareProgress, ShareState, ShareStep};
+use tidelog_values::clock::now_ms;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 

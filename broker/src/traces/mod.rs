@@ -12,7 +12,7 @@ mod request;
 mod sampler;
 mod spans;
 
-pub use request::{Decision, Request};
+pub use request::{Decision, Failure, Request};
 
 use crate::blocking::blocking;
 use crate::cluster::Cluster;

@@ -1,14 +1,14 @@
 use super::otlp::{Code, Export, Exported, PartialSuccess};
 use super::*;
 use crate::metadata::Topic;
-use crate::produce::ProduceError;
+use crate::produce::{ProduceError, failure};
 use crate::telemetry::otlp::{KeyValue, Value};
 use bytes::Bytes;
 use prost::Message as _;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tidelog_http_client::Authorities;
-use tidelog_replication::{Appended, ProposeError};
+use tidelog_replication::ProposeError;
 use tidelog_storage::batch::BatchBuilder;
 use tidelog_storage::batch::rebuild::recompressed;
 use tidelog_storage::compression::Compression;
@@ -54,11 +54,7 @@ fn spans_of(request: &Request) -> Vec<Span> {
 fn written(ratio: f64, batch: Bytes, outcome: Result<i64, ProposeError>) -> Vec<Span> {
     let request = request(ratio);
     if let Some(decision) = request.writes(&topic(), 3, batch) {
-        let appended = outcome.map(|base_offset| Appended {
-            base_offset,
-            log_start_offset: 0,
-        });
-        decision.note(&appended.map_err(ProduceError::from));
+        decision.note(outcome.map_err(|error| failure(&ProduceError::from(error))));
     }
     spans_of(&request)
 }

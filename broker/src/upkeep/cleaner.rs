@@ -2,7 +2,6 @@
 //! own broker, whenever that finds it worth while; no other broker has to know. A change of the
 //! settings takes effect at once, but that a compaction under way keeps its thread and its memory.
 
-use crate::clock::now_ms;
 use crate::cluster::Cluster;
 use parking_lot::{Condvar, Mutex};
 use std::collections::HashMap;
@@ -13,6 +12,7 @@ use std::time::{Duration, Instant};
 use tidelog_replication::host::Host;
 use tidelog_replication::{GroupId, Partition};
 use tidelog_storage::log::{CompactionReport, CompactionRun, Pace};
+use tidelog_values::clock::now_ms;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 

@@ -2,13 +2,13 @@
 //! `producer.id.expiration.ms`, or are too many. The leader decides by its clock and says so in the
 //! partition's Raft log, so that all replicas forget the same ones at the same place.
 
-use crate::clock::now_ms;
 use crate::cluster::Cluster;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_replication::{GroupId, Partition, Role};
 use tidelog_storage::log::ProducerExpiry;
+use tidelog_values::clock::now_ms;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 

@@ -2,11 +2,11 @@
 //! no longer keep. The leader decides and says so in the partition's Raft log, so that the log
 //! starts at the same offset on all replicas.
 
-use crate::clock::now_ms;
 use crate::cluster::Cluster;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_replication::{Partition, Role};
+use tidelog_values::clock::now_ms;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;

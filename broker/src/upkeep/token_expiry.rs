@@ -1,13 +1,13 @@
 //! Removes delegation tokens whose time is over. One broker does it for all: the metadata's leader.
 //! Nobody logs in with them in the meantime.
 
-use crate::clock::now_ms;
 use crate::cluster::Cluster;
 use crate::controller::changes::propose;
 use crate::metadata::access::tokens::AlterTokens;
 use crate::metadata::command::Command;
 use std::sync::Arc;
 use std::time::Duration;
+use tidelog_values::clock::now_ms;
 use tokio::sync::watch;
 
 /// Runs until `stop`.

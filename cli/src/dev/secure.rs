@@ -10,7 +10,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use tidelog_client::{
-    Admin, ClientConfig, NamePattern, Operation, ResourceKind, Rule, Sasl, ScramCredential,
+    Admin, ClientConfig, NamePattern, Operation, ResourceType, Rule, Sasl, ScramCredential,
     ScramHash, TlsConfig,
 };
 use uuid::Uuid;
@@ -199,9 +199,9 @@ fn new_password() -> String {
 /// What the ordinary user may do.
 fn rules() -> [Rule; 3] {
     let kinds = [
-        ResourceKind::Topic,
-        ResourceKind::Group,
-        ResourceKind::TransactionalId,
+        ResourceType::Topic,
+        ResourceType::Group,
+        ResourceType::TransactionalId,
     ];
     kinds.map(|kind| {
         let names = NamePattern::Prefixed(USER.to_owned());

@@ -47,7 +47,7 @@ pub fn prepare(members: &[Member], given: &[String], kind: Kind<'_>) -> Result<P
         bail!("--set is for all brokers: {}", disagreements.join("\n"));
     }
     let console = checked.first();
-    let console = console.and_then(|(_, config)| config.console_address());
+    let console = console.and_then(|(_, config)| crate::frontends::console_address(config));
     Ok(Prepared { files, console })
 }
 

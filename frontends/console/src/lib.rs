@@ -4,13 +4,11 @@
 //! whoever looks at them, and on a [`House`]: the broker that shows them.
 
 mod console;
-pub mod figures;
-mod house;
-
-pub use house::{CLUSTER, Caller, House, Listed, Person};
 
 use axum::Router;
 use std::sync::Arc;
+use tidelog_broker_api::{Caller, House, Listed, Person, figures};
+use tidelog_proto_kafka::acl::CLUSTER;
 
 /// All of them, for the port of a broker.
 pub fn routes(house: Arc<dyn House>) -> Router {

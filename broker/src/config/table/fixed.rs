@@ -424,6 +424,9 @@ settings! {
 
     /// a replica that nothing was asked of for this long gives back memory and closes its files; -1:
     /// only where open files are scarce
+    replica_idle_after_ms: Option<u64> = 10000, OR_NONE, "replica.idle.after.ms";
+
+    /// an alias of replica.idle.after.ms
     replica_rest_after_ms: Option<u64> = 10000, OR_NONE, "replica.rest.after.ms";
 
     /// longest a write waits for a majority

@@ -1,7 +1,7 @@
 //! Rules (Kafka's ACLs) as they are replicated.
 
 use super::Access;
-use crate::acl::{Operation, Pattern, Resource, Rule};
+use crate::acl::{Operation, Pattern, ResourceType, Rule};
 use crate::metadata::command::{Outcome, Refusal, Reply};
 use prost::Message;
 use std::sync::Arc;
@@ -44,12 +44,12 @@ impl RuleRecord {
             Pattern::Prefixed(name) => (name, true),
         };
         RuleRecord {
-            resource: rule.resource as i32,
+            resource: i32::from(rule.resource.number()),
             name: name.clone(),
             prefixed,
             principal: rule.principal.clone(),
             host: rule.host.clone(),
-            operation: rule.operation as i32,
+            operation: i32::from(rule.operation.number()),
             denies: rule.denies,
         }
     }
@@ -58,14 +58,14 @@ impl RuleRecord {
     pub fn rule(&self) -> Option<Arc<Rule>> {
         let name = self.name.clone();
         Some(Arc::new(Rule {
-            resource: Resource::of_number(i8::try_from(self.resource).ok()?)?,
+            resource: ResourceType::known(i8::try_from(self.resource).ok()?)?,
             pattern: match self.prefixed {
                 true => Pattern::Prefixed(name),
                 false => Pattern::Literal(name),
             },
             principal: self.principal.clone(),
             host: self.host.clone(),
-            operation: Operation::of_number(i8::try_from(self.operation).ok()?)?,
+            operation: Operation::known(i8::try_from(self.operation).ok()?)?,
             denies: self.denies,
         }))
     }

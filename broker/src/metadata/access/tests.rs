@@ -3,7 +3,7 @@ use super::rules::AlterRules;
 use super::tokens::{AlterTokens, Renewal};
 use super::users::{AlterUsers, Credential, ScramHash};
 use super::*;
-use crate::acl::{Operation, Pattern, Resource, Rule};
+use crate::acl::{Operation, Pattern, ResourceType, Rule};
 use crate::metadata::MetadataImage;
 use crate::metadata::command::{Command, Envelope, Refusal, Reply, Snapshot};
 use crate::metadata::machine::apply;
@@ -64,7 +64,7 @@ fn users_come_and_go_one_by_one() {
 fn rules_quotas_and_tokens_outlast_a_snapshot() {
     let mut image = image();
     let rule = Rule {
-        resource: Resource::Topic,
+        resource: ResourceType::Topic,
         pattern: Pattern::Prefixed("a-".to_owned()),
         principal: "User:ann".to_owned(),
         host: "*".to_owned(),

@@ -3,7 +3,7 @@
 
 use super::api::context::RequestContext;
 use super::wire::reply::{Answer, Head, Reply, codec_version};
-use crate::acl::{Operation, Pattern, Resource, Rule};
+use crate::acl::{Operation, Pattern, ResourceType, Rule};
 use crate::audit::Change;
 use crate::config::check::{broker_setting, client_metrics_setting, group_setting, topic_setting};
 use crate::config::table::Kind;
@@ -210,14 +210,14 @@ impl Acl<'_> {
         let [resource, pattern, operation, permission] = self.numbers;
         let [name, principal, host] = self.texts.map(ToString::to_string);
         Some(Rule {
-            resource: Resource::of_number(resource)?,
+            resource: ResourceType::known(resource)?,
             pattern: match pattern {
                 PREFIXED => Pattern::Prefixed(name),
                 _ => Pattern::Literal(name),
             },
             principal,
             host,
-            operation: Operation::of_number(operation)?,
+            operation: Operation::known(operation)?,
             denies: permission == DENY,
         })
     }

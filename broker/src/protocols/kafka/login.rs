@@ -10,7 +10,6 @@ use super::frame::{self, FrameError};
 use super::wire::reply::Reply;
 use crate::acl::Principal;
 use crate::broker::Broker;
-use crate::clock::now_ms;
 use crate::config::Mechanism;
 use crate::connections::memory::Lease;
 use crate::connections::{Connection, Credential};
@@ -23,6 +22,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tidelog_net::{ReadHalf, WriteHalf};
+use tidelog_values::clock::now_ms;
 use tokio::io::AsyncWriteExt;
 use tokio::time::{sleep, timeout};
 

@@ -10,10 +10,10 @@ mod source;
 mod tests;
 mod token;
 
-use crate::clock::now_ms;
 use crate::config::bearer::ClaimSettings;
 use crate::config::{BrokerConfig, ConfigError};
 use source::Source;
+use tidelog_values::clock::now_ms;
 use token::Token;
 
 /// Whom a token names.

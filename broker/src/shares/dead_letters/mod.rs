@@ -1,7 +1,7 @@
 //! The state of dead letters in share partitions: which records wait to be written, and to which
 //! topic. [`crate::dead_letters`] writes them.
 
-mod redrive;
+pub mod redrive;
 pub mod topic;
 mod waiting;
 

@@ -44,7 +44,7 @@ impl DeadLetters {
     }
 
     /// Waits until there are some to be written.
-    pub(super) async fn woken(&self) -> BTreeSet<Source> {
+    pub(crate) async fn woken(&self) -> BTreeSet<Source> {
         loop {
             let wanted = std::mem::take(&mut *self.wanted.lock());
             if !wanted.is_empty() {
@@ -74,7 +74,7 @@ impl DeadLetters {
     }
 
     /// Says so once, however many of the group's partitions have the same trouble.
-    pub(super) fn is_stuck(&self, source: &Source, trouble: &Trouble, count: usize) {
+    pub(crate) fn is_stuck(&self, source: &Source, trouble: &Trouble, count: usize) {
         let trouble = trouble.to_string();
         let mut stuck = self.stuck.lock();
         let mut of_group = stuck.iter().filter(|(at, _)| at.group == source.group);
@@ -85,7 +85,7 @@ impl DeadLetters {
         stuck.insert(source.clone(), Stuck { trouble, count });
     }
 
-    pub(super) fn flows(&self, source: &Source) {
+    pub(crate) fn flows(&self, source: &Source) {
         let mut stuck = self.stuck.lock();
         let was_stuck = stuck.remove(source).is_some();
         if was_stuck && !stuck.keys().any(|at| at.group == source.group) {

@@ -1,7 +1,7 @@
 //! Keeps other sites out: their pages may send a browser here, with all that it is logged in for.
 
 use super::{Console, Trouble};
-use crate::house::Caller;
+use crate::Caller;
 use axum::extract::{Request, State};
 use axum::http::header::{self, HeaderName};
 use axum::http::uri::Authority;

@@ -24,7 +24,7 @@ pub use page::{Frame, Notice, Section, encoded, render};
 pub use trouble::{Result, Trouble};
 pub use visit::Visit;
 
-use crate::house::House;
+use crate::House;
 use axum::Router;
 use axum::middleware::from_fn_with_state;
 use axum::response::Redirect;

@@ -2,7 +2,7 @@
 
 use super::guard::is_led_by_others;
 use super::{Console, Frame, Section, Trouble, assets, cookie};
-use crate::house::{Caller, House, Person};
+use crate::{Caller, House, Person};
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method};
@@ -15,7 +15,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tidelog_client::{Admin, ByteStream, ClientConfig, Connector, Operation, ResourceKind};
+use tidelog_client::{Admin, ByteStream, ClientConfig, Connector, Operation, ResourceType};
 
 /// A topic that no broker knows by then is not there.
 const UNKNOWN_LIMIT: Duration = Duration::from_millis(300);
@@ -61,7 +61,7 @@ impl Visit {
 
     /// Whether it is worth to show this person a button for that.
     #[must_use]
-    pub fn may(&self, what: Operation, to: (ResourceKind, &str)) -> bool {
+    pub fn may(&self, what: Operation, to: (ResourceType, &str)) -> bool {
         self.console.house.may(&self.person, what, to)
     }
 
@@ -141,7 +141,7 @@ impl fmt::Debug for Inside {
 impl Connector for Inside {
     fn connect(&self, address: &str) -> BoxFuture<'static, io::Result<Box<dyn ByteStream>>> {
         let stream = self.house.connect(&self.person, address);
-        async { stream }.boxed()
+        async { Ok(Box::new(stream?) as Box<dyn ByteStream>) }.boxed()
     }
 }
 

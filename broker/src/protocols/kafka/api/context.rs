@@ -2,7 +2,7 @@
 
 use super::records::fetch_session::FetchSessions;
 use super::table::Api;
-use crate::acl::{CLUSTER, Operation, Resource, Right};
+use crate::acl::{CLUSTER, Operation, ResourceType, Right};
 use crate::api_error::Refused;
 use crate::broker::Broker;
 use crate::connections::Connection;
@@ -35,7 +35,7 @@ pub struct RequestContext {
 /// Rights. Ask before looking whether a thing exists: its name may be a secret.
 impl RequestContext {
     /// Whether the client may do `operation` to what is named; the audit log has what it may not.
-    pub fn may(&self, operation: Operation, resource: Resource, name: &str) -> bool {
+    pub fn may(&self, operation: Operation, resource: ResourceType, name: &str) -> bool {
         let right = self.declared(operation, resource);
         let session = &self.session;
         let who = (&session.principal, session.peer.ip());
@@ -48,7 +48,7 @@ impl RequestContext {
 
     /// The same for the cluster as a whole.
     pub fn may_to_cluster(&self, operation: Operation) -> bool {
-        self.may(operation, Resource::Cluster, CLUSTER)
+        self.may(operation, ResourceType::Cluster, CLUSTER)
     }
 
     /// As [`may`](Self::may), for an answer with a place for an error.
@@ -58,7 +58,7 @@ impl RequestContext {
     pub fn demand(
         &self,
         operation: Operation,
-        resource: Resource,
+        resource: ResourceType,
         name: &str,
     ) -> Result<(), Refused> {
         if self.may(operation, resource, name) {
@@ -79,9 +79,9 @@ impl RequestContext {
     /// # Errors
     /// TOPIC_AUTHORIZATION_FAILED, and which right is missing.
     pub fn demand_by_id(&self, operation: Operation, topic: &str) -> Result<(), Refused> {
-        let asked = self.demand(operation, Resource::Topic, topic);
+        let asked = self.demand(operation, ResourceType::Topic, topic);
         asked.map_err(
-            |refused| match self.has(Operation::Describe, Resource::Topic, topic) {
+            |refused| match self.has(Operation::Describe, ResourceType::Topic, topic) {
                 true => refused,
                 false => {
                     let who = shortened(self.session.principal.as_text());
@@ -97,17 +97,17 @@ impl RequestContext {
     /// # Errors
     /// CLUSTER_AUTHORIZATION_FAILED, and which right is missing.
     pub fn demand_of_cluster(&self, operation: Operation) -> Result<(), Refused> {
-        self.demand(operation, Resource::Cluster, CLUSTER)
+        self.demand(operation, ResourceType::Cluster, CLUSTER)
     }
 
     /// As [`may`](Self::may), for what is only left out of an answer: nobody hears of that.
-    pub fn sees(&self, operation: Operation, resource: Resource, name: &str) -> bool {
+    pub fn sees(&self, operation: Operation, resource: ResourceType, name: &str) -> bool {
         self.declared(operation, resource);
         self.has(operation, resource, name)
     }
 
     /// Whether the client may do `operation` to anything of that kind.
-    pub fn may_to_any(&self, operation: Operation, resource: Resource) -> bool {
+    pub fn may_to_any(&self, operation: Operation, resource: ResourceType) -> bool {
         let session = &self.session;
         let who = (&session.principal, session.peer.ip());
         let access = &self.broker.access;
@@ -116,23 +116,25 @@ impl RequestContext {
 
     /// What the client may do to what is named, as clients ask for it: a field with the bit of each
     /// operation set. Who may not describe the cluster is told of no operation on it, as in Kafka.
-    pub fn operations(&self, resource: Resource, name: &str) -> i32 {
-        if resource == Resource::Cluster && !self.has(Operation::Describe, resource, name) {
+    pub fn operations(&self, resource: ResourceType, name: &str) -> i32 {
+        if resource == ResourceType::Cluster && !self.has(Operation::Describe, resource, name) {
             return 0;
         }
         let all = resource.operations().iter();
         let may = all.filter(|operation| self.has(**operation, resource, name));
-        may.fold(0, |field, operation| field | 1 << *operation as i32)
+        may.fold(0, |field, operation| {
+            field | 1 << i32::from(operation.number())
+        })
     }
 
-    fn has(&self, operation: Operation, resource: Resource, name: &str) -> bool {
+    fn has(&self, operation: Operation, resource: ResourceType, name: &str) -> bool {
         let who = (&self.session.principal, self.session.peer.ip());
         let access = &self.broker.access;
         access.decide(who, operation, (resource, name)).is_allowed
     }
 
     /// A right, which the table of APIs has to have for this one.
-    fn declared(&self, operation: Operation, resource: Resource) -> Right {
+    fn declared(&self, operation: Operation, resource: ResourceType) -> Right {
         let right = Right {
             operation,
             resource,
@@ -158,14 +160,14 @@ fn shortened(name: &str) -> String {
 }
 
 /// What a client is told that lacks a right to such a resource.
-fn error_for(resource: Resource) -> ResponseError {
+fn error_for(resource: ResourceType) -> ResponseError {
     match resource {
-        Resource::Topic => ResponseError::TopicAuthorizationFailed,
-        Resource::Group => ResponseError::GroupAuthorizationFailed,
-        Resource::Cluster => ResponseError::ClusterAuthorizationFailed,
-        Resource::TransactionalId => ResponseError::TransactionalIdAuthorizationFailed,
-        Resource::DelegationToken | Resource::User => {
+        ResourceType::Topic => ResponseError::TopicAuthorizationFailed,
+        ResourceType::Group => ResponseError::GroupAuthorizationFailed,
+        ResourceType::TransactionalId => ResponseError::TransactionalIdAuthorizationFailed,
+        ResourceType::DelegationToken | ResourceType::User => {
             ResponseError::DelegationTokenAuthorizationFailed
         }
+        _ => ResponseError::ClusterAuthorizationFailed,
     }
 }

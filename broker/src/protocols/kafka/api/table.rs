@@ -54,7 +54,7 @@ macro_rules! apis {
                 ),
                 needs: &[$($crate::acl::Right {
                     operation: $crate::acl::Operation::$operation,
-                    resource: $crate::acl::Resource::$resource,
+                    resource: $crate::acl::ResourceType::$resource,
                 }),*],
                 layout: &<$request as $crate::protocols::kafka::wire::layout::Layout>::LAYOUT,
                 header_version: <$request as kafka_protocol::protocol::HeaderVersion>::header_version,

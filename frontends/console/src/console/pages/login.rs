@@ -2,7 +2,7 @@
 
 use crate::console::guard::is_by_https;
 use crate::console::{Console, Frame, Notice, Result, Trouble, cookie};
-use crate::house::{Caller, Person};
+use crate::{Caller, Person};
 use askama::Template;
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, Extension, Form, Query, State};

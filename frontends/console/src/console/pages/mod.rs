@@ -8,6 +8,7 @@ mod jump;
 mod login;
 mod overview;
 mod queues;
+mod settings;
 mod topic;
 mod topics;
 

@@ -3,7 +3,7 @@
 use super::topic::{Held, may_create};
 use crate::console::amounts::counted;
 use crate::console::{Console, Frame, Result, Section, Visit, encoded, render};
-use crate::house::{CLUSTER, Listed};
+use crate::{CLUSTER, Listed};
 use askama::Template;
 use axum::Router;
 use axum::extract::Query;
@@ -15,7 +15,7 @@ use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tidelog_client::{ConfigResource, Operation, ResourceKind};
+use tidelog_client::{ConfigResource, Operation, ResourceType};
 use tokio::time::timeout;
 
 const ROWS: usize = 50;
@@ -147,7 +147,7 @@ async fn list(visit: Visit, Query(which): Query<Which>) -> Result<Response> {
         base: format!("{}&", which.with(&which.sort, which.has_internal())),
         rows,
         unsorted,
-        has_sizes: visit.may(Operation::Describe, (ResourceKind::Cluster, CLUSTER)),
+        has_sizes: visit.may(Operation::Describe, (ResourceType::Cluster, CLUSTER)),
         may_create: may_create(&visit),
         which,
         found,
@@ -197,7 +197,7 @@ async fn mark_compacted(visit: &Visit, rows: &mut [Row]) {
     let may_ask = |row: &&mut Row| {
         visit.may(
             Operation::DescribeConfigs,
-            (ResourceKind::Topic, &row.topic.name),
+            (ResourceType::Topic, &row.topic.name),
         )
     };
     let each = rows.iter_mut().filter(may_ask).map(|row| async move {

@@ -9,7 +9,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 use tidelog_client::{Admin, PartitionContents, StartPosition, TopicInfo, TopicPartition};
-use tidelog_values::date_time::now_ms;
+use tidelog_values::clock::now_ms;
 use tidelog_values::position::{Place, place};
 
 /// Half-open ranges of offsets, by partition.

@@ -1,7 +1,7 @@
 //! DescribeCluster (versions 0 to 2).
 
 use super::operations;
-use crate::acl::{CLUSTER, Resource};
+use crate::acl::{CLUSTER, ResourceType};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::api::topics::view::View;
 use crate::protocols::kafka::wire::layout::{BOOL, INT8, Layout, Shape, shape};
@@ -29,7 +29,7 @@ pub async fn handle(
         .with_cluster_authorized_operations(operations::if_asked(
             context,
             request.include_cluster_authorized_operations,
-            Resource::Cluster,
+            ResourceType::Cluster,
             CLUSTER,
         ));
     if version >= 1 && request.endpoint_type != BROKERS {

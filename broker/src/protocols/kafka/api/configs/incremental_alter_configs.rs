@@ -17,7 +17,6 @@ use crate::config::{DECOMMISSION, MAINTENANCE};
 use crate::controller;
 use crate::controller::changes::{alter_configs, alter_group_configs, judged_by_current};
 use crate::metadata::MetadataImage;
-use crate::metadata::client_metrics;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{BOOL, INT8, Layout, STRING, Shape, shape, structs};
 use crate::protocols::kafka::wire::text::text;

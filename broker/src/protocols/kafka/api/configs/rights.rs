@@ -4,7 +4,7 @@ use super::broker_loggers;
 use super::describe_configs::{
     RESOURCE_BROKER, RESOURCE_CLIENT_METRICS, RESOURCE_GROUP, RESOURCE_TOPIC,
 };
-use crate::acl::{Operation, Resource};
+use crate::acl::{Operation, ResourceType};
 use crate::api_error::Refused;
 use crate::protocols::kafka::api::context::RequestContext;
 
@@ -20,8 +20,8 @@ pub fn demand(
     name: &str,
 ) -> Result<(), Refused> {
     match resource_type {
-        RESOURCE_TOPIC => context.demand(operation, Resource::Topic, name),
-        RESOURCE_GROUP => context.demand(operation, Resource::Group, name),
+        RESOURCE_TOPIC => context.demand(operation, ResourceType::Topic, name),
+        RESOURCE_GROUP => context.demand(operation, ResourceType::Group, name),
         RESOURCE_BROKER | RESOURCE_CLIENT_METRICS | broker_loggers::RESOURCE => {
             context.demand_of_cluster(operation)
         }

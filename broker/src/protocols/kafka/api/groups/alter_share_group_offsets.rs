@@ -2,7 +2,7 @@
 //! in a field of Tidelog's own, records that any group is to have once more.
 
 use super::share_version;
-use crate::acl::{Operation, Resource};
+use crate::acl::{Operation, ResourceType};
 use crate::api_error::Refused;
 use crate::coordinator::group::share::remote::ask_here;
 use crate::coordinator::group::share::topics::TopicsAsked;
@@ -49,7 +49,7 @@ async fn alter(
 ) -> Result<Vec<ResponseTopic>, Refused> {
     share_version::demand(context)?;
     let group = request.group_id.as_str();
-    context.demand(Operation::Read, Resource::Group, group)?;
+    context.demand(Operation::Read, ResourceType::Group, group)?;
     if group.is_empty() {
         let error = ResponseError::InvalidGroupId;
         return Err(Refused::new(error, "The group id is empty."));
@@ -58,7 +58,7 @@ async fn alter(
     let mut ids: BTreeMap<&str, Result<Uuid, Refused>> = BTreeMap::new();
     for topic in &request.topics {
         let name = topic.topic_name.as_str();
-        let allowed = context.demand(Operation::Read, Resource::Topic, name);
+        let allowed = context.demand(Operation::Read, ResourceType::Topic, name);
         let id = allowed.and_then(|()| {
             let error = ResponseError::UnknownTopicOrPartition;
             let topic = image.topic(name);

@@ -1,6 +1,6 @@
 //! ConsumerGroupDescribe (versions 0 and 1): consumer groups (KIP-848).
 
-use crate::acl::{Operation, Resource};
+use crate::acl::{Operation, ResourceType};
 use crate::coordinator::group::{Answer, Request};
 use crate::protocols::kafka::api::cluster::operations;
 use crate::protocols::kafka::api::context::RequestContext;
@@ -27,7 +27,12 @@ pub async fn try_handle(
     let one = |id: GroupId| async move {
         let group = describe(context, &id).await;
         let asked = request.include_authorized_operations && group.error_code == 0;
-        group.with_authorized_operations(operations::if_asked(context, asked, Resource::Group, &id))
+        group.with_authorized_operations(operations::if_asked(
+            context,
+            asked,
+            ResourceType::Group,
+            &id,
+        ))
     };
     let size = |group: &DescribedGroup| group.compute_size(version);
     let groups = describe_all(context, request.group_ids, Clone::clone, one, size).await?;
@@ -41,7 +46,7 @@ async fn describe(context: &RequestContext, id: &GroupId) -> DescribedGroup {
             .with_error_code(error.code())
             .with_error_message(Some(text(message)))
     };
-    if let Err(refused) = context.demand(Operation::Describe, Resource::Group, id) {
+    if let Err(refused) = context.demand(Operation::Describe, ResourceType::Group, id) {
         return failed(refused.error, refused.message);
     }
     if id.is_empty() {
@@ -74,5 +79,5 @@ fn may_know_topics(context: &RequestContext, group: &DescribedGroup) -> bool {
     let topics = assigned.flat_map(|assignment| &assignment.topic_partitions);
     let topics: BTreeSet<&str> = topics.map(|topic| topic.topic_name.as_str()).collect();
     let mut topics = topics.into_iter();
-    topics.all(|topic| context.may(Operation::Describe, Resource::Topic, topic))
+    topics.all(|topic| context.may(Operation::Describe, ResourceType::Topic, topic))
 }

@@ -1,6 +1,6 @@
 //! ConsumerGroupHeartbeat (versions 0 and 1): a member of a consumer group (KIP-848).
 
-use crate::acl::{Operation, Resource};
+use crate::acl::{Operation, ResourceType};
 use crate::api_error::Refused;
 use crate::coordinator::group::consumer::heartbeat::Heartbeat;
 use crate::coordinator::group::consumer::sight::Sight;
@@ -89,9 +89,9 @@ fn check_rights(
     context: &RequestContext,
     request: &ConsumerGroupHeartbeatRequest,
 ) -> Result<(), Refused> {
-    context.demand(Operation::Read, Resource::Group, &request.group_id)?;
+    context.demand(Operation::Read, ResourceType::Group, &request.group_id)?;
     let named = request.subscribed_topic_names.iter().flatten();
     let named: BTreeSet<&str> = named.map(|topic| topic.as_str()).collect();
     let mut named = named.into_iter();
-    named.try_for_each(|topic| context.demand(Operation::Describe, Resource::Topic, topic))
+    named.try_for_each(|topic| context.demand(Operation::Describe, ResourceType::Topic, topic))
 }

@@ -1,7 +1,7 @@
 //! DeleteGroups (versions 0 to 3): groups without members, with their offsets, or with what they
 //! have done in their topics.
 
-use crate::acl::{Operation, Resource};
+use crate::acl::{Operation, ResourceType};
 use crate::api_error::Refused;
 use crate::coordinator::group::{Answer, Request};
 use crate::protocols::kafka::api::context::RequestContext;
@@ -45,9 +45,9 @@ pub async fn handle(
 }
 
 async fn delete(context: &RequestContext, id: &StrBytes) -> Result<(), Refused> {
-    context.demand(Operation::Delete, Resource::Group, id)?;
+    context.demand(Operation::Delete, ResourceType::Group, id)?;
     let broker = &context.broker;
-    match forget(broker, id, None).await {
+    match forget(&broker.shares, id, None).await {
         Ok(topics) => topics.into_values().collect::<Result<(), Refused>>()?,
         // There is none, or one of another kind.
         Err(refused) if refused.error == ResponseError::GroupIdNotFound => {}

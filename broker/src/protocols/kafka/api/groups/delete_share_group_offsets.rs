@@ -2,7 +2,7 @@
 //! in topics (KIP-932).
 
 use super::share_version;
-use crate::acl::{Operation, Resource};
+use crate::acl::{Operation, ResourceType};
 use crate::api_error::Refused;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{Layout, STRING, Shape, shape, structs};
@@ -36,7 +36,7 @@ async fn delete(
 ) -> Result<Vec<DeleteShareGroupOffsetsResponseTopic>, Refused> {
     share_version::demand(context)?;
     let group = request.group_id.as_str();
-    context.demand(Operation::Delete, Resource::Group, group)?;
+    context.demand(Operation::Delete, ResourceType::Group, group)?;
     if group.is_empty() {
         let error = ResponseError::InvalidGroupId;
         return Err(Refused::new(error, "The group id is empty."));
@@ -44,7 +44,7 @@ async fn delete(
     let image = context.broker.cluster.metadata.load_full();
     let ids = request.topics.iter().map(|topic| {
         let name = topic.topic_name.as_str();
-        context.demand(Operation::Read, Resource::Topic, name)?;
+        context.demand(Operation::Read, ResourceType::Topic, name)?;
         let error = ResponseError::UnknownTopicOrPartition;
         let topic = image.topic(name).map(|topic| topic.id);
         topic.ok_or_else(|| Refused::new(error, error.to_string()))

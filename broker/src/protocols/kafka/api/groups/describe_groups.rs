@@ -1,6 +1,6 @@
 //! DescribeGroups (versions 0 to 6).
 
-use crate::acl::{Operation, Resource};
+use crate::acl::{Operation, ResourceType};
 use crate::coordinator::group::{Answer, Request};
 use crate::protocols::kafka::api::cluster::operations;
 use crate::protocols::kafka::api::context::RequestContext;
@@ -32,7 +32,8 @@ pub async fn try_handle(
             group.error_message = Some(text(message));
         }
         let asked = request.include_authorized_operations && group.error_code == 0;
-        group.authorized_operations = operations::if_asked(context, asked, Resource::Group, &id);
+        group.authorized_operations =
+            operations::if_asked(context, asked, ResourceType::Group, &id);
         group
     };
     let size = |group: &DescribedGroup| group.compute_size(version);
@@ -46,7 +47,7 @@ async fn describe(context: &RequestContext, id: &GroupId, version: i16) -> Descr
             .with_group_id(id.clone())
             .with_error_code(error.code())
     };
-    if let Err(refused) = context.demand(Operation::Describe, Resource::Group, id) {
+    if let Err(refused) = context.demand(Operation::Describe, ResourceType::Group, id) {
         let message = Some(text(refused.message)).filter(|_| version >= NOT_FOUND);
         return failed(refused.error).with_error_message(message);
     }

@@ -2,7 +2,7 @@
 //! (KIP-932, KIP-1226), and in a field that other clients skip, how their queues are.
 
 use super::share_version;
-use crate::acl::{Operation, Resource};
+use crate::acl::{Operation, ResourceType};
 use crate::api_error::Refused;
 use crate::coordinator::group::share::remote::ask_here;
 use crate::coordinator::group::share::topics::TopicsAsked;
@@ -60,7 +60,7 @@ async fn describe(
 ) -> Result<Vec<ResponseTopic>, Refused> {
     share_version::demand(context)?;
     let group = asked.group_id.as_str();
-    context.demand(Operation::Describe, Resource::Group, group)?;
+    context.demand(Operation::Describe, ResourceType::Group, group)?;
     let mut topics = match asked.topics {
         Some(topics) => topics,
         None => all_topics(context, group).await?,
@@ -82,7 +82,7 @@ async fn all_topics(context: &RequestContext, group: &str) -> Result<Vec<Request
     let used = ask_here(&broker.groups, group, TopicsAsked::Used).await?;
     let image = broker.cluster.metadata.load_full();
     let topics = used.keys().filter_map(|id| image.topic_by_id(*id));
-    let seen = topics.filter(|t| context.sees(Operation::Describe, Resource::Topic, &t.name));
+    let seen = topics.filter(|t| context.sees(Operation::Describe, ResourceType::Topic, &t.name));
     let topics = seen.map(|topic| RequestTopic {
         topic_name: text(topic.name.as_str()),
         partitions: (0..topic.partitions.len() as i32).collect(),
@@ -104,7 +104,7 @@ async fn describe_topic(
         error_message: Some(text(refused.message.as_str())),
         ..ResponsePartition::default()
     };
-    let partitions = match context.demand(Operation::Describe, Resource::Topic, &name) {
+    let partitions = match context.demand(Operation::Describe, ResourceType::Topic, &name) {
         Err(refused) => {
             let partitions = topic.partitions.iter();
             partitions.map(|index| failed(*index, &refused)).collect()
@@ -133,7 +133,7 @@ async fn describe_topic(
         }
     };
     // Whoever may not know the topic does not learn its id.
-    let may_know = context.sees(Operation::Describe, Resource::Topic, &name);
+    let may_know = context.sees(Operation::Describe, ResourceType::Topic, &name);
     let known = image.topic(&name).filter(|_| may_know);
     ResponseTopic {
         topic_name: topic.topic_name,

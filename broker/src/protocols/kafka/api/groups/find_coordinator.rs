@@ -1,7 +1,7 @@
 //! FindCoordinator (versions 0 to 6): which broker leads the partition a key belongs to. The first
 //! request creates the internal topic.
 
-use crate::acl::{Operation, Resource};
+use crate::acl::{Operation, ResourceType};
 use crate::api_error::Refused;
 use crate::coordinator::topic;
 use crate::coordinator::topic::partition_for;
@@ -93,11 +93,11 @@ async fn find(
     let failed = |error: ResponseError| Refused::new(error, error.to_string());
     let name = match key_type {
         GROUP => {
-            context.demand(Operation::Describe, Resource::Group, key)?;
+            context.demand(Operation::Describe, ResourceType::Group, key)?;
             CONSUMER_OFFSETS
         }
         TRANSACTION => {
-            context.demand(Operation::Describe, Resource::TransactionalId, key)?;
+            context.demand(Operation::Describe, ResourceType::TransactionalId, key)?;
             TRANSACTION_STATE
         }
         _ => return Err(failed(ResponseError::InvalidRequest)),

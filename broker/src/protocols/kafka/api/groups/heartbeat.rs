@@ -1,6 +1,6 @@
 //! Heartbeat (versions 0 to 4).
 
-use crate::acl::{Operation, Resource};
+use crate::acl::{Operation, ResourceType};
 use crate::coordinator::Unavailable;
 use crate::coordinator::group::{Answer, Request};
 use crate::protocols::kafka::api::context::RequestContext;
@@ -18,7 +18,7 @@ pub async fn handle(
     request: HeartbeatRequest,
     _version: i16,
 ) -> HeartbeatResponse {
-    if !context.may(Operation::Read, Resource::Group, &request.group_id) {
+    if !context.may(Operation::Read, ResourceType::Group, &request.group_id) {
         let error = ResponseError::GroupAuthorizationFailed;
         return HeartbeatResponse::default().with_error_code(error.code());
     }

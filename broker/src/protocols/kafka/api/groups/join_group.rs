@@ -1,6 +1,6 @@
 //! JoinGroup (versions 0 to 9): parked until the group's members have come together.
 
-use crate::acl::{Operation, Resource};
+use crate::acl::{Operation, ResourceType};
 use crate::coordinator::group::{Answer, JoinRequest, Request};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{BYTES, INT32, Layout, STRING, Shape, shape, structs};
@@ -39,7 +39,7 @@ pub async fn handle(
             .with_generation_id(-1)
             .with_protocol_name(None)
     };
-    let mut response = if context.may(Operation::Read, Resource::Group, &request.group_id) {
+    let mut response = if context.may(Operation::Read, ResourceType::Group, &request.group_id) {
         let joined = join(context, &request, version).await;
         joined.unwrap_or_else(|error| failed(error).with_member_id(request.member_id.clone()))
     } else {

@@ -1,6 +1,6 @@
 //! LeaveGroup (versions 0 to 5): of one member, from version 3 on of several.
 
-use crate::acl::{Operation, Resource};
+use crate::acl::{Operation, ResourceType};
 use crate::coordinator::group::{Answer, Leaving, Request};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{Layout, STRING, Shape, shape, structs};
@@ -57,7 +57,7 @@ async fn leave(
     group: &str,
     members: &[MemberIdentity],
 ) -> Result<Vec<Result<(), ResponseError>>, ResponseError> {
-    if !context.may(Operation::Read, Resource::Group, group) {
+    if !context.may(Operation::Read, ResourceType::Group, group) {
         return Err(ResponseError::GroupAuthorizationFailed);
     }
     if group.is_empty() {

@@ -1,7 +1,7 @@
 //! ListGroups (versions 0 to 5): the groups this broker coordinates, as far as the client may
 //! describe them. Who may describe the cluster sees all.
 
-use crate::acl::{CLUSTER, Operation, Resource};
+use crate::acl::{CLUSTER, Operation, ResourceType};
 use crate::coordinator::Unavailable;
 use crate::coordinator::group::{Answer, Request};
 use crate::protocols::kafka::api::context::RequestContext;
@@ -62,8 +62,8 @@ pub async fn handle(
         }
     }
     listed.retain(|group| is_wanted(&states, group.state) && is_wanted(&types, group.kind));
-    let sees_all = context.sees(Operation::Describe, Resource::Cluster, CLUSTER);
-    let sees = |id: &str| sees_all || context.sees(Operation::Describe, Resource::Group, id);
+    let sees_all = context.sees(Operation::Describe, ResourceType::Cluster, CLUSTER);
+    let sees = |id: &str| sees_all || context.sees(Operation::Describe, ResourceType::Group, id);
     let groups = listed.into_iter().filter(|group| sees(&group.id));
     let groups = groups.map(|group| {
         ListedGroup::default()

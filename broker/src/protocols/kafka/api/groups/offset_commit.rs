@@ -1,6 +1,6 @@
 //! OffsetCommit (versions 2 to 10).
 
-use crate::acl::{Operation, Resource};
+use crate::acl::{Operation, ResourceType};
 use crate::coordinator::group::{Answer, CommitOffset, CommitRequest, Request};
 use crate::metadata::MetadataImage;
 use crate::protocols::kafka::api::context::RequestContext;
@@ -36,13 +36,13 @@ pub async fn handle(
             topic.name = text(image.topic_name(topic.topic_id));
         }
     }
-    if !context.may(Operation::Read, Resource::Group, &request.group_id) {
+    if !context.may(Operation::Read, ResourceType::Group, &request.group_id) {
         let error = ResponseError::GroupAuthorizationFailed;
         return response(&request, |_, _| error.code());
     }
     let named = request.topics.iter().map(|topic| topic.name.as_str());
     let is_forbidden =
-        |name: &&str| !name.is_empty() && !context.may(Operation::Read, Resource::Topic, name);
+        |name: &&str| !name.is_empty() && !context.may(Operation::Read, ResourceType::Topic, name);
     let forbidden: HashSet<&str> = named.filter(is_forbidden).collect();
     let known: Vec<(String, Vec<CommitOffset>)> = request
         .topics

@@ -1,6 +1,6 @@
 //! OffsetDelete (version 0).
 
-use crate::acl::{Operation, Resource};
+use crate::acl::{Operation, ResourceType};
 use crate::coordinator::group::{Answer, Request};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{INT32, Layout, STRING, Shape, shape, structs};
@@ -23,7 +23,7 @@ pub async fn handle(
 ) -> OffsetDeleteResponse {
     let refuse =
         |error: ResponseError| OffsetDeleteResponse::default().with_error_code(error.code());
-    if !context.may(Operation::Delete, Resource::Group, &request.group_id) {
+    if !context.may(Operation::Delete, ResourceType::Group, &request.group_id) {
         return refuse(ResponseError::GroupAuthorizationFailed);
     }
     if request.group_id.is_empty() {
@@ -34,7 +34,7 @@ pub async fn handle(
     let mut known = Vec::new();
     let mut unknown = Vec::new();
     for topic in &request.topics {
-        let (count, error) = match context.may(Operation::Read, Resource::Topic, &topic.name) {
+        let (count, error) = match context.may(Operation::Read, ResourceType::Topic, &topic.name) {
             true => {
                 let count = image.topic(&topic.name).map_or(0, |t| t.partitions.len());
                 (count, ResponseError::UnknownTopicOrPartition)

@@ -1,6 +1,6 @@
 //! OffsetFetch (versions 1 to 10): of one group, from version 8 on of several.
 
-use crate::acl::{Operation, Resource};
+use crate::acl::{Operation, ResourceType};
 use crate::coordinator::group::{Answer, FetchRequest, FetchedOffset, FetchedTopic, Request};
 use crate::metadata::MetadataImage;
 use crate::protocols::kafka::api::context::RequestContext;
@@ -167,13 +167,13 @@ async fn fetch(
     mut asked: FetchRequest,
 ) -> Result<Fetched, ResponseError> {
     let group = asked.group.clone();
-    if !context.may(Operation::Describe, Resource::Group, &group) {
+    if !context.may(Operation::Describe, ResourceType::Group, &group) {
         return Err(ResponseError::GroupAuthorizationFailed);
     }
     let mut forbidden = Vec::new();
     if let Some(named) = &mut asked.topics {
         let is_forbidden =
-            |(name, _): &mut Asked| !context.may(Operation::Describe, Resource::Topic, name);
+            |(name, _): &mut Asked| !context.may(Operation::Describe, ResourceType::Topic, name);
         forbidden.extend(named.extract_if(.., is_forbidden));
         // An offset can have kilobytes of metadata, so a partition is answered once.
         let mut seen = HashSet::new();
@@ -194,7 +194,7 @@ async fn fetch(
         Err(unavailable) => return Err(unavailable.error()),
     };
     if !are_named {
-        topics.retain(|(name, _)| context.sees(Operation::Describe, Resource::Topic, name));
+        topics.retain(|(name, _)| context.sees(Operation::Describe, ResourceType::Topic, name));
     }
     Ok(Fetched { topics, forbidden })
 }

@@ -1,7 +1,7 @@
 //! ShareGroupDescribe (version 1): share groups and their members (KIP-932).
 
 use super::share_version;
-use crate::acl::{Operation, Resource};
+use crate::acl::{Operation, ResourceType};
 use crate::api_error::Refused;
 use crate::coordinator::group::{Answer, Request};
 use crate::protocols::kafka::api::cluster::operations;
@@ -34,7 +34,12 @@ pub async fn try_handle(
                 .with_error_message(Some(text(refused.message)))
         });
         let asked = request.include_authorized_operations && group.error_code == 0;
-        group.with_authorized_operations(operations::if_asked(context, asked, Resource::Group, id))
+        group.with_authorized_operations(operations::if_asked(
+            context,
+            asked,
+            ResourceType::Group,
+            id,
+        ))
     };
     let size = |group: &DescribedGroup| group.compute_size(version);
     let groups = describe_all(context, request.group_ids, Clone::clone, one, size).await?;
@@ -43,7 +48,7 @@ pub async fn try_handle(
 
 async fn describe(context: &RequestContext, id: &GroupId) -> Result<DescribedGroup, Refused> {
     share_version::demand(context)?;
-    context.demand(Operation::Describe, Resource::Group, id)?;
+    context.demand(Operation::Describe, ResourceType::Group, id)?;
     if id.is_empty() {
         let error = ResponseError::InvalidGroupId;
         return Err(Refused::new(error, "The group id is empty."));
@@ -79,5 +84,5 @@ fn may_know_topics(context: &RequestContext, group: &DescribedGroup) -> bool {
     });
     let topics: BTreeSet<&str> = topics.collect();
     let mut topics = topics.into_iter();
-    topics.all(|topic| context.may(Operation::Describe, Resource::Topic, topic))
+    topics.all(|topic| context.may(Operation::Describe, ResourceType::Topic, topic))
 }

@@ -1,7 +1,7 @@
 //! ShareGroupHeartbeat (version 1): a member of a share group (KIP-932).
 
 use super::share_version;
-use crate::acl::{Operation, Resource};
+use crate::acl::{Operation, ResourceType};
 use crate::api_error::Refused;
 use crate::coordinator::group::share::heartbeat::{Heartbeat, Reply};
 use crate::coordinator::group::{Answer, Request};
@@ -51,13 +51,13 @@ async fn beat(
 ) -> Result<Reply, Refused> {
     share_version::demand(context)?;
     let group = request.group_id.to_string();
-    context.demand(Operation::Read, Resource::Group, &group)?;
+    context.demand(Operation::Read, ResourceType::Group, &group)?;
     let topics = request.subscribed_topic_names;
     let topics: Option<BTreeSet<String>> =
         topics.map(|topics| topics.iter().map(|topic| topic.to_string()).collect());
     // Nothing is done for a member that names a topic which it may not know of.
     for topic in topics.iter().flatten() {
-        context.demand(Operation::Describe, Resource::Topic, topic)?;
+        context.demand(Operation::Describe, ResourceType::Topic, topic)?;
     }
     let heartbeat = Heartbeat {
         group: group.clone(),

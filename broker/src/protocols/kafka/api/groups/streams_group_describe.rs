@@ -1,6 +1,6 @@
 //! StreamsGroupDescribe (versions 0 and 1): streams groups, their topology and tasks (KIP-1071).
 
-use crate::acl::{Operation, Resource};
+use crate::acl::{Operation, ResourceType};
 use crate::api_error::Refused;
 use crate::coordinator::group::streams::assignor;
 use crate::coordinator::group::streams::describe::{DescribedMember, Description};
@@ -41,7 +41,7 @@ pub async fn try_handle(
         });
         group.group_id = id.clone();
         let asked = request.include_authorized_operations && group.error_code == 0;
-        group.authorized_operations = operations::if_asked(context, asked, Resource::Group, id);
+        group.authorized_operations = operations::if_asked(context, asked, ResourceType::Group, id);
         if request.include_topology_description {
             group.topology_description_status = NOT_STORED;
         }
@@ -64,7 +64,7 @@ async fn describe(
     context: &RequestContext,
     id: &StrBytes,
 ) -> Result<wire::DescribedGroup, Refused> {
-    context.demand(Operation::Describe, Resource::Group, id)?;
+    context.demand(Operation::Describe, ResourceType::Group, id)?;
     if id.is_empty() {
         return Err(Refused::new(
             ResponseError::InvalidGroupId,
@@ -94,7 +94,7 @@ async fn describe(
 /// Whether the client may describe all that the application reads, writes and keeps.
 fn may_know_topics(context: &RequestContext, group: &Description) -> bool {
     let mut topics = group.topology.iter().flat_map(Topology::names);
-    topics.all(|topic| context.may(Operation::Describe, Resource::Topic, topic))
+    topics.all(|topic| context.may(Operation::Describe, ResourceType::Topic, topic))
 }
 
 fn group(of: Description) -> wire::DescribedGroup {

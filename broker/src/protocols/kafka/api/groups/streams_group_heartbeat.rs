@@ -3,7 +3,7 @@
 //! The topics that the application needs for itself are made here, before the answer, so that the
 //! member can begin at once.
 
-use crate::acl::{CLUSTER, Operation, Resource};
+use crate::acl::{CLUSTER, Operation, ResourceType};
 use crate::api_error::Refused;
 use crate::config::check::{kept, topic_setting};
 use crate::controller::changes::{NewTopic, create_topic};
@@ -70,7 +70,7 @@ async fn serve(
              `tidelog cluster feature set streams.version 1`.",
         ));
     }
-    context.demand(Operation::Read, Resource::Group, &request.group_id)?;
+    context.demand(Operation::Read, ResourceType::Group, &request.group_id)?;
     let mut heartbeat = heartbeat(context, request)?;
     check_topics(context, heartbeat.topology.as_ref())?;
     let mut reply = ask(context, &heartbeat).await?;
@@ -115,11 +115,11 @@ fn explain(reply: &mut Reply, why: &str) {
 
 /// Those of the topics that the client may not create.
 fn forbidden<'a>(context: &RequestContext, topics: &'a [InternalTopic]) -> Vec<&'a str> {
-    if context.sees(Operation::Create, Resource::Cluster, CLUSTER) {
+    if context.sees(Operation::Create, ResourceType::Cluster, CLUSTER) {
         return Vec::new();
     }
     let names = topics.iter().map(|topic| topic.name.as_str());
-    let may = |name: &&str| context.may(Operation::Create, Resource::Topic, name);
+    let may = |name: &&str| context.may(Operation::Create, ResourceType::Topic, name);
     names.filter(|name| !may(name)).collect()
 }
 
@@ -148,7 +148,7 @@ fn check_topics(context: &RequestContext, topology: Option<&Topology>) -> Result
         }
         check_topic_name(name).map_err(|refused| refuse(refused.message))?;
     }
-    names().try_for_each(|name| context.demand(Operation::Describe, Resource::Topic, name))
+    names().try_for_each(|name| context.demand(Operation::Describe, ResourceType::Topic, name))
 }
 
 /// Makes a topic of the application; why not, if it is not there then.

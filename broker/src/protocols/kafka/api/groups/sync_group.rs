@@ -1,6 +1,6 @@
 //! SyncGroup (versions 0 to 5): a member fetches its assignment, the leader hands all of them in.
 
-use crate::acl::{Operation, Resource};
+use crate::acl::{Operation, ResourceType};
 use crate::coordinator::group::{Answer, Request, SyncRequest};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{BYTES, INT32, Layout, STRING, Shape, shape, structs};
@@ -36,7 +36,7 @@ pub async fn handle(
     if version >= FIRST_WITH_PROTOCOL && unsaid {
         return refuse(ResponseError::InconsistentGroupProtocol);
     }
-    if !context.may(Operation::Read, Resource::Group, &request.group_id) {
+    if !context.may(Operation::Read, ResourceType::Group, &request.group_id) {
         return refuse(ResponseError::GroupAuthorizationFailed);
     }
     if request.group_id.is_empty() {

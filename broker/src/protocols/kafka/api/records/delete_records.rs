@@ -1,6 +1,6 @@
 //! DeleteRecords (versions 0 to 2): moves the log start on all replicas.
 
-use crate::acl::{Operation, Resource};
+use crate::acl::{Operation, ResourceType};
 use crate::partitions::find::{find_led, find_topic};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{INT32, INT64, Layout, STRING, Shape, shape, structs};
@@ -34,7 +34,7 @@ pub async fn handle(
     let mut topics = Vec::with_capacity(request.topics.len());
     for asked in request.topics {
         let mut partitions = Vec::with_capacity(asked.partitions.len());
-        let is_allowed = context.may(Operation::Delete, Resource::Topic, &asked.name);
+        let is_allowed = context.may(Operation::Delete, ResourceType::Topic, &asked.name);
         for partition in &asked.partitions {
             let (index, offset) = (partition.partition_index, partition.offset);
             let result = match is_allowed {

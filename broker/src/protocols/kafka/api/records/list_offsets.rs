@@ -1,6 +1,6 @@
 //! ListOffsets (versions 1 to 11): offsets by time, and the special timestamps.
 
-use crate::acl::{Operation, Resource};
+use crate::acl::{Operation, ResourceType};
 use crate::partitions::find::{find_led, find_topic};
 use crate::produce::decompression::Slot;
 use crate::protocols::kafka::api::context::RequestContext;
@@ -63,7 +63,7 @@ pub async fn handle(
     let mut refused = Vec::new();
     for (position, mut asked) in request.topics.into_iter().enumerate() {
         let (error, partitions) =
-            match context.may(Operation::Describe, Resource::Topic, &asked.name) {
+            match context.may(Operation::Describe, ResourceType::Topic, &asked.name) {
                 true => {
                     let repeated = take_repeated(&mut asked.partitions, |p| p.partition_index);
                     let single = asked.partitions.into_iter();

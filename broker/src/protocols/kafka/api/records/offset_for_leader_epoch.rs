@@ -1,6 +1,6 @@
 //! OffsetForLeaderEpoch (KIP-320): where an epoch ended, so that a client notices truncation.
 
-use crate::acl::{CLUSTER, Operation, Resource};
+use crate::acl::{CLUSTER, Operation, ResourceType};
 use crate::partitions::find::{find_led, find_topic};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{INT32, Layout, STRING, Shape, shape, structs};
@@ -30,13 +30,13 @@ pub async fn handle(
 ) -> OffsetForLeaderEpochResponse {
     let image = context.broker.cluster.metadata.load();
     // It was the brokers' alone before clients had it.
-    let is_broker = context.sees(Operation::ClusterAction, Resource::Cluster, CLUSTER);
+    let is_broker = context.sees(Operation::ClusterAction, ResourceType::Cluster, CLUSTER);
     let topics = request
         .topics
         .into_iter()
         .map(|asked| {
             let is_allowed =
-                is_broker || context.may(Operation::Describe, Resource::Topic, &asked.topic);
+                is_broker || context.may(Operation::Describe, ResourceType::Topic, &asked.topic);
             let partitions = asked
                 .partitions
                 .iter()

@@ -1,6 +1,6 @@
 //! Produce (versions 3 to 13): the answer waits for a majority.
 
-use crate::acl::{Operation, Resource};
+use crate::acl::{Operation, ResourceType};
 use crate::api_error::Refused;
 use crate::cluster::Cluster;
 use crate::coordinator::transaction::remote::is_passing;
@@ -132,7 +132,7 @@ fn propose(
         Question::new(id.to_string(), timeout, adds, verifies)
     };
     let mut producing = Producing {
-        broker,
+        appender: &broker.appender,
         in_sync: request.acks == -1,
         without_codec: (version < FIRST_WITH_ZSTD).then_some(Compression::Zstd),
         transaction: request.transactional_id.as_ref().map(question),
@@ -183,7 +183,7 @@ fn check_transaction(context: &RequestContext, request: &ProduceRequest) -> Resu
     let partitions = request.topic_data.iter().flat_map(|t| &t.partition_data);
     let mut batches = partitions.filter_map(|p| BatchHeader::parse(p.records.as_deref()?).ok());
     match batches.any(|batch| batch.is_transactional()) {
-        true => context.demand(Operation::Write, Resource::TransactionalId, id),
+        true => context.demand(Operation::Write, ResourceType::TransactionalId, id),
         false => Ok(()),
     }
 }
@@ -197,7 +197,7 @@ fn check_topic(
     match found {
         Ok(topic) if named.is_empty() => context.demand_by_id(Operation::Write, &topic.name),
         Err(PartitionError::UnknownTopicId) => Ok(()),
-        _ => context.demand(Operation::Write, Resource::Topic, named),
+        _ => context.demand(Operation::Write, ResourceType::Topic, named),
     }
 }
 

@@ -4,7 +4,7 @@
 //! rules are asked again only when they have changed, or the session has.
 
 use super::fetch_session::{Asked, FIRST_WITH_IDS, SessionFetch};
-use crate::acl::{Operation, Principal, Resource};
+use crate::acl::{Operation, Principal, ResourceType};
 use crate::protocols::kafka::api::context::RequestContext;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::FetchRequest;
@@ -65,7 +65,7 @@ pub fn check(
         }
         _ => Some(asked.topic.to_string()),
     };
-    let may = |name: &str| context.may(Operation::Read, Resource::Topic, name);
+    let may = |name: &str| context.may(Operation::Read, ResourceType::Topic, name);
     let refused = refused(&fetch.asked, name_of, may);
     fetch.clearance = refused.is_empty().then_some(clearance);
     refused

@@ -1,7 +1,7 @@
 //! What ShareFetch and ShareAcknowledge have in common: who may ask, and who leads what.
 
 use super::fetch::endpoints;
-use crate::acl::{Operation, Resource};
+use crate::acl::{Operation, ResourceType};
 use crate::api_error::Refused;
 use crate::metadata::features::SHARE_VERSION;
 use crate::metadata::{BrokerMeta, MetadataImage};
@@ -37,7 +37,7 @@ pub fn admit<'a>(
         ));
     }
     let group = group.ok_or_else(|| invalid("A share group has an id."))?;
-    context.demand(Operation::Read, Resource::Group, group)?;
+    context.demand(Operation::Read, ResourceType::Group, group)?;
     let member = member.filter(|id| (1..=MEMBER_ID_LENGTH_MAX).contains(&id.chars().count()));
     let member = member.ok_or_else(|| invalid("A member id has 1 to 36 characters."))?;
     Ok((group, member))

@@ -1,6 +1,6 @@
 //! What the requests about rules (Kafka's ACLs) have in common.
 
-use crate::acl::{Operation, Pattern, Patterns, Resource, RuleFilter};
+use crate::acl::{Operation, Pattern, Patterns, ResourceType, RuleFilter};
 use crate::api_error::Refused;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{Field, INT8, STRING};
@@ -67,11 +67,11 @@ pub fn filter(asked: &DeleteAclsFilter) -> Result<RuleFilter, Refused> {
         ALLOW => Some(false),
         other => return Err(unknown("permission type", other)),
     };
-    let resource = Resource::of_number(asked.resource_type_filter);
+    let resource = ResourceType::known(asked.resource_type_filter);
     if resource.is_none() && asked.resource_type_filter != ANY {
         return Err(unknown("resource type", asked.resource_type_filter));
     }
-    let operation = Operation::of_number(asked.operation);
+    let operation = Operation::known(asked.operation);
     if operation.is_none() && asked.operation != ANY {
         return Err(unknown("operation", asked.operation));
     }

@@ -1,7 +1,7 @@
 //! CreateAcls (versions 1 to 3): new rules. Each is made or refused by itself.
 
 use super::acls::{ACL, ALLOW, DENY, LITERAL, PREFIXED, check_enabled, invalid};
-use crate::acl::{CLUSTER, Operation, Pattern, Resource, Rule};
+use crate::acl::{CLUSTER, Operation, Pattern, ResourceType, Rule};
 use crate::api_error::Refused;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{Layout, Shape, shape, structs};
@@ -55,8 +55,8 @@ async fn create(
 /// resource does not know, and a prefix may begin with a star: both are for nothing.
 fn rule(asked: &AclCreation) -> Result<Rule, Refused> {
     let name = asked.resource_name.to_string();
-    let resource = Resource::of_number(asked.resource_type);
-    if resource == Some(Resource::Cluster) && name != CLUSTER {
+    let resource = ResourceType::known(asked.resource_type);
+    if resource == Some(ResourceType::Cluster) && name != CLUSTER {
         let message = format!("The only valid name for the CLUSTER resource is {CLUSTER}");
         return Err(invalid(message));
     }
@@ -74,7 +74,7 @@ fn rule(asked: &AclCreation) -> Result<Rule, Refused> {
         2 => return Err(invalid("Invalid patternType MATCH")),
         other => return Err(no("patternType", other)),
     };
-    let operation = Operation::of_number(asked.operation);
+    let operation = Operation::known(asked.operation);
     let operation = operation.ok_or_else(|| no("operation", asked.operation))?;
     let denies = match asked.permission_type {
         DENY => true,
@@ -110,12 +110,12 @@ mod tests {
 
     fn asked() -> AclCreation {
         AclCreation::default()
-            .with_resource_type(Resource::Topic as i8)
+            .with_resource_type(ResourceType::Topic.number())
             .with_resource_name(text("orders"))
             .with_resource_pattern_type(PREFIXED)
             .with_principal(text("User:ann"))
             .with_host(text("*"))
-            .with_operation(Operation::Read as i8)
+            .with_operation(Operation::Read.number())
             .with_permission_type(DENY)
     }
 
@@ -126,7 +126,7 @@ mod tests {
             made.to_string(),
             "User:ann may not Read Topic orders (prefixed)"
         );
-        let cluster = Resource::Cluster as i8;
+        let cluster = ResourceType::Cluster.number();
         for (asked, says) in [
             (asked().with_resource_type(cluster), "is kafka-cluster"),
             (asked().with_resource_name(text("")), "empty resource name"),

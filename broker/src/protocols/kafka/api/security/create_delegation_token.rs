@@ -2,8 +2,7 @@
 //! else.
 
 use super::delegation_tokens::{NO_TIME, USER, change, may_ask, of_requester, secret};
-use crate::acl::{Operation, Resource};
-use crate::clock::now_ms;
+use crate::acl::{Operation, ResourceType};
 use crate::metadata::access::tokens::{AlterTokens, TokenRecord};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{INT64, Layout, STRING, Shape, shape, structs};
@@ -13,6 +12,7 @@ use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{CreateDelegationTokenRequest, CreateDelegationTokenResponse};
 use prost::Message as _;
 use std::collections::BTreeMap;
+use tidelog_values::clock::now_ms;
 use uuid::Uuid;
 
 /// Every broker keeps all tokens, and everybody may make some: those that one user has made may
@@ -72,7 +72,7 @@ async fn create(
     may_ask(context)?;
     let named = format!("{kind}:{owner}");
     let is_own = named == context.session.principal.as_text();
-    if !is_own && !context.may(Operation::CreateTokens, Resource::User, &named) {
+    if !is_own && !context.may(Operation::CreateTokens, ResourceType::User, &named) {
         return Err(ResponseError::DelegationTokenAuthorizationFailed);
     }
     let mut kinds = request.renewers.iter().map(|r| &*r.principal_type);

@@ -1,7 +1,6 @@
 //! What the APIs of delegation tokens have in common (KIP-48).
 
 use crate::acl::Principal;
-use crate::clock::now_ms;
 use crate::controller::changes::{CATCH_UP_LIMIT, propose};
 use crate::metadata::access::tokens::{AlterTokens, TokenRecord};
 use crate::metadata::command::{Command, Refusal};
@@ -10,6 +9,7 @@ use crate::protocols::kafka::wire::text::text;
 use crate::security::tokens;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::protocol::StrBytes;
+use tidelog_values::clock::now_ms;
 
 /// The type of all principals that there are.
 pub const USER: &str = "User";

@@ -86,12 +86,12 @@ fn encoded_size(rule: &Rule) -> usize {
 
 fn matching((rule, removed): (Arc<Rule>, Result<(), Refused>)) -> DeleteAclsMatchingAcl {
     let matching = DeleteAclsMatchingAcl::default()
-        .with_resource_type(rule.resource as i8)
+        .with_resource_type(rule.resource.number())
         .with_resource_name(text(rule.pattern.name()))
         .with_pattern_type(pattern_type(&rule.pattern))
         .with_principal(text(&rule.principal))
         .with_host(text(&rule.host))
-        .with_operation(rule.operation as i8)
+        .with_operation(rule.operation.number())
         .with_permission_type(permission_type(rule.denies));
     match removed {
         Ok(()) => matching.with_error_message(None),

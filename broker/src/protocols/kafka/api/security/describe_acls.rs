@@ -67,11 +67,11 @@ fn by_resource(rules: &[Arc<Rule>]) -> Vec<DescribeAclsResource> {
             AclDescription::default()
                 .with_principal(text(&rule.principal))
                 .with_host(text(&rule.host))
-                .with_operation(rule.operation as i8)
+                .with_operation(rule.operation.number())
                 .with_permission_type(permission_type(rule.denies))
         });
         let described = DescribeAclsResource::default()
-            .with_resource_type(*resource as i8)
+            .with_resource_type(resource.number())
             .with_resource_name(text(pattern.name()))
             .with_pattern_type(pattern_type(pattern));
         Some(described.with_acls(acls.collect()))

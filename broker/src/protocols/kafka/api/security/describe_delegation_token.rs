@@ -2,7 +2,7 @@
 //! lets in by them.
 
 use super::delegation_tokens::{USER, of_requester, secret};
-use crate::acl::{Operation, Resource};
+use crate::acl::{Operation, ResourceType};
 use crate::metadata::access::tokens::TokenRecord;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{Layout, STRING, Shape, shape, structs};
@@ -59,8 +59,12 @@ fn users(token: &TokenRecord) -> impl Iterator<Item = &str> {
 fn sees(context: &RequestContext, token: &TokenRecord) -> bool {
     let owner = || format!("{USER}:{}", token.owner);
     users(token).any(|user| user == context.session.principal.name())
-        || context.sees(Operation::Describe, Resource::DelegationToken, &token.id)
-        || context.sees(Operation::DescribeTokens, Resource::User, &owner())
+        || context.sees(
+            Operation::Describe,
+            ResourceType::DelegationToken,
+            &token.id,
+        )
+        || context.sees(Operation::DescribeTokens, ResourceType::User, &owner())
 }
 
 fn described(version: i16, secret: &str, token: &TokenRecord) -> DescribedDelegationToken {

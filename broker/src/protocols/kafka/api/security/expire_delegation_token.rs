@@ -1,12 +1,12 @@
 //! ExpireDelegationToken (versions 1 and 2): gives a token another end, or ends it at once.
 
 use super::delegation_tokens::{NO_TIME, change, check_renewer, check_time, find};
-use crate::clock::now_ms;
 use crate::metadata::access::tokens::{AlterTokens, Renewal};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{BYTES, INT64, Layout, Shape, shape};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{ExpireDelegationTokenRequest, ExpireDelegationTokenResponse};
+use tidelog_values::clock::now_ms;
 
 impl Layout for ExpireDelegationTokenRequest {
     const LAYOUT: Shape = shape(2, &[BYTES, INT64]);

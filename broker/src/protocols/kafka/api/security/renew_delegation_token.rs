@@ -1,12 +1,12 @@
 //! RenewDelegationToken (versions 1 and 2): lets a token live on, up to its longest life.
 
 use super::delegation_tokens::{NO_TIME, change, check_renewer, check_time, find};
-use crate::clock::now_ms;
 use crate::metadata::access::tokens::{AlterTokens, Renewal};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{BYTES, INT64, Layout, Shape, shape};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{RenewDelegationTokenRequest, RenewDelegationTokenResponse};
+use tidelog_values::clock::now_ms;
 
 impl Layout for RenewDelegationTokenRequest {
     const LAYOUT: Shape = shape(2, &[BYTES, INT64]);

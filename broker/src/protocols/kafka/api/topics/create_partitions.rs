@@ -2,7 +2,7 @@
 
 use super::create_topics::AT_ONCE;
 use super::mutation_quota::charge_new;
-use crate::acl::{Operation, Resource};
+use crate::acl::{Operation, ResourceType};
 use crate::api_error::Refused;
 use crate::controller::changes::{create_partitions, leader_wait_limit};
 use crate::metadata::placement::Ahead;
@@ -72,7 +72,7 @@ async fn grow(
     (validate_only, limit): (bool, Duration),
     ahead: &Ahead,
 ) -> Result<(), Refused> {
-    context.demand(Operation::Alter, Resource::Topic, &asked.name)?;
+    context.demand(Operation::Alter, ResourceType::Topic, &asked.name)?;
     charge_new(context, (&asked.name, asked.count), refuses)?;
     if is_internal(&asked.name) {
         return Err(Refused::new(

@@ -1,7 +1,7 @@
 //! CreateTopics (versions 2 to 7).
 
 use super::mutation_quota::charge_topic;
-use crate::acl::{CLUSTER, Operation, Resource};
+use crate::acl::{CLUSTER, Operation, ResourceType};
 use crate::api_error::Refused;
 use crate::config::check::{kept, topic_setting};
 use crate::config::table::TOPIC;
@@ -118,9 +118,9 @@ pub async fn handle(
 /// # Errors
 /// Which right is missing.
 pub fn check_right(context: &RequestContext, name: &str) -> Result<(), Refused> {
-    match context.sees(Operation::Create, Resource::Cluster, CLUSTER) {
+    match context.sees(Operation::Create, ResourceType::Cluster, CLUSTER) {
         true => Ok(()),
-        false => context.demand(Operation::Create, Resource::Topic, name),
+        false => context.demand(Operation::Create, ResourceType::Topic, name),
     }
 }
 
@@ -148,7 +148,7 @@ async fn create(
         .with_name(asked.name.clone())
         .with_error_message(None)
         .with_topic_id(id);
-    if !context.sees(Operation::DescribeConfigs, Resource::Topic, &asked.name) {
+    if !context.sees(Operation::DescribeConfigs, ResourceType::Topic, &asked.name) {
         let result = result
             .with_topic_config_error_code(ResponseError::TopicAuthorizationFailed.code())
             .with_num_partitions(-1)

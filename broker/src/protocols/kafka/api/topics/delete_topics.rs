@@ -1,7 +1,7 @@
 //! DeleteTopics (versions 1 to 6): by name, or by id from version 6 on.
 
 use super::mutation_quota::charge;
-use crate::acl::{CLUSTER, Operation, Resource};
+use crate::acl::{CLUSTER, Operation, ResourceType};
 use crate::api_error::Refused;
 use crate::controller::changes::{delete_topic, judged_by_current};
 use crate::metadata::image::Topic;
@@ -77,12 +77,12 @@ pub async fn handle(
 
 /// Whether the client may do everything to the cluster, and so to its topics.
 fn has_all(context: &RequestContext) -> bool {
-    context.sees(Operation::Delete, Resource::Cluster, CLUSTER)
+    context.sees(Operation::Delete, ResourceType::Cluster, CLUSTER)
 }
 
 /// Whether the client may know if there is such a topic.
 fn is_seen(context: &RequestContext, name: &str) -> bool {
-    has_all(context) || context.sees(Operation::Describe, Resource::Topic, name)
+    has_all(context) || context.sees(Operation::Describe, ResourceType::Topic, name)
 }
 
 /// The name that an id stands for, if the client may know it.
@@ -116,8 +116,8 @@ async fn delete(
         }
         Some(name) => {
             if !is_seen(context, name) {
-                context.demand(Operation::Delete, Resource::Topic, name)?;
-                context.demand(Operation::Describe, Resource::Topic, name)?;
+                context.demand(Operation::Delete, ResourceType::Topic, name)?;
+                context.demand(Operation::Describe, ResourceType::Topic, name)?;
             }
             (image.topic(name), ResponseError::UnknownTopicOrPartition)
         }
@@ -128,7 +128,7 @@ async fn delete(
         .ok_or_else(|| Refused::new(unknown, "This server does not host this topic."))?;
     if !has_all(context) {
         match name {
-            Some(name) => context.demand(Operation::Delete, Resource::Topic, name)?,
+            Some(name) => context.demand(Operation::Delete, ResourceType::Topic, name)?,
             None => context.demand_by_id(Operation::Delete, &topic.name)?,
         }
     }

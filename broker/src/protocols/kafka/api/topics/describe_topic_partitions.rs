@@ -1,7 +1,7 @@
 //! DescribeTopicPartitions (KIP-966): topics page by page.
 
 use super::view::View;
-use crate::acl::{Operation, Resource};
+use crate::acl::{Operation, ResourceType};
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{
     INT32, Layout, STRING, Shape, optional, shape, structs,
@@ -74,9 +74,9 @@ fn page(
     }
     let describe = Operation::Describe;
     if request.topics.is_empty() {
-        names.retain(|name| context.sees(describe, Resource::Topic, name));
+        names.retain(|name| context.sees(describe, ResourceType::Topic, name));
     } else {
-        let is_denied = |name: &mut String| !context.may(describe, Resource::Topic, name);
+        let is_denied = |name: &mut String| !context.may(describe, ResourceType::Topic, name);
         denied.extend(names.extract_if(.., is_denied));
     }
     let alive = view.alive();
@@ -90,7 +90,7 @@ fn page(
         let mut described =
             DescribeTopicPartitionsResponseTopic::default().with_name(shown.clone());
         // Nobody has to ask for them here.
-        described.topic_authorized_operations = context.operations(Resource::Topic, &name);
+        described.topic_authorized_operations = context.operations(ResourceType::Topic, &name);
         let Some(topic) = image.topic(&name) else {
             response
                 .topics

@@ -3,7 +3,7 @@
 use super::create_topics::check_right;
 use super::mutation_quota::charge_topic;
 use super::view::View;
-use crate::acl::{CLUSTER, Operation, Resource};
+use crate::acl::{CLUSTER, Operation, ResourceType};
 use crate::controller::changes::{NewTopic, create_topic};
 use crate::coordinator::topic;
 use crate::metadata::Topic;
@@ -65,7 +65,7 @@ pub async fn handle(
         asked.retain(|a| seen.insert((a.topic_id, name_asked(a).cloned(), a.name.is_some())));
     }
     let named = asked.iter().flatten().filter_map(name_asked);
-    let hidden = named.filter(|name| !context.may(Operation::Describe, Resource::Topic, name));
+    let hidden = named.filter(|name| !context.may(Operation::Describe, ResourceType::Topic, name));
     let mut denied: HashSet<TopicName> = hidden.cloned().collect();
     if let Some(asked) = &asked
         && (version < 4 || request.allow_auto_topic_creation)
@@ -77,7 +77,8 @@ pub async fn handle(
     let mut topics: Vec<_> = match &asked {
         None => {
             let all = image.topics.values();
-            let seen = all.filter(|t| context.sees(Operation::Describe, Resource::Topic, &t.name));
+            let seen =
+                all.filter(|t| context.sees(Operation::Describe, ResourceType::Topic, &t.name));
             seen.map(|topic| describe(view, topic)).collect()
         }
         Some(asked) => {
@@ -101,13 +102,13 @@ pub async fn handle(
     for topic in told.filter(|t| !untold.contains(&t.error_code)) {
         let asked = request.include_topic_authorized_operations;
         let name = topic.name.as_ref().map_or("", |name| name.as_str());
-        let operations = operations::if_asked(context, asked, Resource::Topic, name);
+        let operations = operations::if_asked(context, asked, ResourceType::Topic, name);
         topic.topic_authorized_operations = operations;
     }
     let of_cluster = operations::if_asked(
         context,
         request.include_cluster_authorized_operations,
-        Resource::Cluster,
+        ResourceType::Cluster,
         CLUSTER,
     );
     let alive = cluster.node.alive_brokers();
@@ -215,7 +216,7 @@ fn answer(
             None => unknown(ResponseError::UnknownTopicOrPartition),
         },
         None => match view.image.topic_by_id(asked.topic_id) {
-            Some(topic) if !context.may(Operation::Describe, Resource::Topic, &topic.name) => {
+            Some(topic) if !context.may(Operation::Describe, ResourceType::Topic, &topic.name) => {
                 unknown(forbidden)
             }
             Some(topic) => describe(view, topic),

@@ -2,7 +2,7 @@
 //! partition of `__consumer_offsets` they go to.
 
 use super::transactional;
-use crate::acl::{Operation, Resource};
+use crate::acl::{Operation, ResourceType};
 use crate::coordinator::topic;
 use crate::coordinator::topic::partition_for;
 use crate::coordinator::transaction::remote;
@@ -34,10 +34,10 @@ async fn add(
 ) -> Result<(), ResponseError> {
     let broker = &context.broker;
     let id = &request.transactional_id;
-    if !context.may(Operation::Write, Resource::TransactionalId, id) {
+    if !context.may(Operation::Write, ResourceType::TransactionalId, id) {
         return Err(ResponseError::TransactionalIdAuthorizationFailed);
     }
-    if !context.may(Operation::Read, Resource::Group, &request.group_id) {
+    if !context.may(Operation::Read, ResourceType::Group, &request.group_id) {
         return Err(ResponseError::GroupAuthorizationFailed);
     }
     if id.is_empty() {

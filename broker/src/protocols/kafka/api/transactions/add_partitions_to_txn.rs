@@ -3,7 +3,7 @@
 //! (KIP-890).
 
 use super::transactional;
-use crate::acl::{Operation, Resource};
+use crate::acl::{Operation, ResourceType};
 use crate::coordinator::transaction::remote;
 use crate::coordinator::transaction::state::Identity;
 use crate::protocols::kafka::api::context::RequestContext;
@@ -89,7 +89,9 @@ async fn add(
     let count = partitions.len();
     // Brokers have asked for the rights of their clients.
     let is_client = version < BATCHED;
-    let mut codes = if is_client && !context.may(Operation::Write, Resource::TransactionalId, id) {
+    let mut codes = if is_client
+        && !context.may(Operation::Write, ResourceType::TransactionalId, id)
+    {
         vec![ResponseError::TransactionalIdAuthorizationFailed.code(); count]
     } else if id.is_empty() {
         vec![ResponseError::InvalidRequest.code(); count]
@@ -129,8 +131,9 @@ fn refused(
     is_client: bool,
 ) -> Option<Vec<Option<ResponseError>>> {
     let image = context.broker.cluster.metadata.load();
-    let may_write =
-        |topic: &str| !is_internal(topic) && context.may(Operation::Write, Resource::Topic, topic);
+    let may_write = |topic: &str| {
+        !is_internal(topic) && context.may(Operation::Write, ResourceType::Topic, topic)
+    };
     let mut errors = Vec::new();
     for topic in topics {
         let is_allowed = !is_client || may_write(&topic.name);

@@ -4,7 +4,7 @@
 //! Any replica answers, as each knows them: `kafka-transactions find-hanging` asks one broker about
 //! all that it has.
 
-use crate::acl::{Operation, Resource};
+use crate::acl::{Operation, ResourceType};
 use crate::api_error::Refused;
 use crate::partitions::find::{find_partition, find_topic};
 use crate::protocols::kafka::api::context::RequestContext;
@@ -32,7 +32,7 @@ pub async fn try_handle(
     let mut size = ResponseSize::new(context);
     let topics = request.topics.into_iter().map(|topic| {
         let right = check_topic_name(&topic.name)
-            .and_then(|()| context.demand(Operation::Read, Resource::Topic, &topic.name));
+            .and_then(|()| context.demand(Operation::Read, ResourceType::Topic, &topic.name));
         let partitions = topic.partition_indexes.iter().map(|index| {
             let partition = PartitionResponse::default().with_partition_index(*index);
             let found = right.clone().and_then(|()| {

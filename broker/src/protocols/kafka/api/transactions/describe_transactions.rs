@@ -1,6 +1,6 @@
 //! DescribeTransactions (version 0, KIP-664): transactional ids coordinated here.
 
-use crate::acl::{Operation, Resource};
+use crate::acl::{Operation, ResourceType};
 use crate::broker::Broker;
 use crate::coordinator::transaction::{Answer, Described, Request};
 use crate::protocols::kafka::api::context::RequestContext;
@@ -28,7 +28,7 @@ pub async fn try_handle(
     let mut size = ResponseSize::new(context);
     let mut states = Vec::with_capacity(request.transactional_ids.len());
     for id in request.transactional_ids {
-        let described = match context.may(Operation::Describe, Resource::TransactionalId, &id) {
+        let described = match context.may(Operation::Describe, ResourceType::TransactionalId, &id) {
             true => describe(&context.broker, &id).await,
             false => Err(ResponseError::TransactionalIdAuthorizationFailed),
         };
@@ -64,7 +64,7 @@ fn state(context: &RequestContext, id: TransactionalId, described: Described) ->
     for (topic, partition) in described.partitions {
         topics.entry(topic).or_default().push(partition);
     }
-    topics.retain(|topic, _| context.sees(Operation::Describe, Resource::Topic, topic));
+    topics.retain(|topic, _| context.sees(Operation::Describe, ResourceType::Topic, topic));
     let topics = topics.into_iter().map(|(topic, partitions)| {
         TopicData::default()
             .with_topic(TopicName(text(topic)))

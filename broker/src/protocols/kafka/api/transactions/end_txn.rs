@@ -3,7 +3,7 @@
 //! next.
 
 use super::{init_producer_id, transactional};
-use crate::acl::{Operation, Resource};
+use crate::acl::{Operation, ResourceType};
 use crate::coordinator::transaction::state::{Identity, VERSION_2};
 use crate::coordinator::transaction::{Answer, Request};
 use crate::protocols::kafka::api::context::RequestContext;
@@ -46,7 +46,7 @@ async fn end(
 ) -> Result<Identity, ResponseError> {
     let broker = &context.broker;
     let id = &request.transactional_id;
-    if !context.may(Operation::Write, Resource::TransactionalId, id) {
+    if !context.may(Operation::Write, ResourceType::TransactionalId, id) {
         return Err(ResponseError::TransactionalIdAuthorizationFailed);
     }
     if id.is_empty() {

@@ -2,7 +2,7 @@
 //! out an id never used before; with one, its coordinator does, and fences whoever had it.
 
 use super::transactional;
-use crate::acl::{Operation, Resource};
+use crate::acl::{Operation, ResourceType};
 use crate::broker::Broker;
 use crate::coordinator::transaction::state::Identity;
 use crate::coordinator::transaction::{Answer, Request};
@@ -44,13 +44,13 @@ async fn init(
     let broker = &context.broker;
     let Some(id) = request.transactional_id.as_deref() else {
         // Producers are idempotent by default: whoever may write somewhere has to get an id.
-        let may_write = context.may_to_any(Operation::Write, Resource::Topic);
+        let may_write = context.may_to_any(Operation::Write, ResourceType::Topic);
         if !may_write && !context.may_to_cluster(Operation::IdempotentWrite) {
             return Err(ResponseError::ClusterAuthorizationFailed);
         }
         return Ok((fresh(broker).await?, 0));
     };
-    if !context.may(Operation::Write, Resource::TransactionalId, id) {
+    if !context.may(Operation::Write, ResourceType::TransactionalId, id) {
         return Err(ResponseError::TransactionalIdAuthorizationFailed);
     }
     if id.is_empty() {

@@ -1,6 +1,6 @@
 //! ListTransactions (versions 0 to 2; KIP-664, KIP-1152): all transactional ids coordinated here.
 
-use crate::acl::{Operation, Resource};
+use crate::acl::{Operation, ResourceType};
 use crate::coordinator::Unavailable;
 use crate::coordinator::transaction::{Answer, Filters, Request};
 use crate::protocols::kafka::api::context::RequestContext;
@@ -59,7 +59,7 @@ pub async fn handle(
     match list(context, filters).await {
         Ok(mut states) => {
             let is_seen =
-                |id: &str| context.sees(Operation::Describe, Resource::TransactionalId, id);
+                |id: &str| context.sees(Operation::Describe, ResourceType::TransactionalId, id);
             states.retain(|s| producer_ids.is_empty() || producer_ids.contains(&s.producer_id));
             states.retain(|s| is_seen(&s.transactional_id));
             if let Some(pattern) = pattern {

@@ -1,7 +1,7 @@
 //! TxnOffsetCommit (versions 0 to 6): committed offsets that become visible with their transaction.
 
 use super::transactional;
-use crate::acl::{Operation, Resource};
+use crate::acl::{Operation, ResourceType};
 use crate::broker::Broker;
 use crate::coordinator::group::{
     Answer, CommitOffset, CommitRequest, Confirmed, Request, TxnCommitRequest,
@@ -45,11 +45,11 @@ pub async fn handle(
 ) -> TxnOffsetCommitResponse {
     let broker = &context.broker;
     let (id, group) = (&request.transactional_id, &request.group_id);
-    if !context.may(Operation::Write, Resource::TransactionalId, id) {
+    if !context.may(Operation::Write, ResourceType::TransactionalId, id) {
         let denied = ResponseError::TransactionalIdAuthorizationFailed;
         return answer(&request, |_, _| denied.code());
     }
-    if !context.may(Operation::Read, Resource::Group, group) {
+    if !context.may(Operation::Read, ResourceType::Group, group) {
         let denied = ResponseError::GroupAuthorizationFailed;
         return answer(&request, |_, _| denied.code());
     }
@@ -62,7 +62,7 @@ pub async fn handle(
     // An id that nobody knows has no name to ask for.
     let names = request.topics.iter().map(|topic| topic.name.as_str());
     let named = names.filter(|name| version < BY_ID || !name.is_empty());
-    let denied = named.filter(|name| !context.may(Operation::Read, Resource::Topic, name));
+    let denied = named.filter(|name| !context.may(Operation::Read, ResourceType::Topic, name));
     let denied: HashSet<&str> = denied.collect();
     let asked = asked(&request, &image, version, &denied);
     let outcome = if request.group_id.is_empty() {

@@ -1,7 +1,7 @@
 //! WriteTxnMarkers (versions 1 and 2): ends a transaction in partitions led here. Brokers of this
 //! cluster use their own channel; this is for tools that end a hanging transaction (KIP-664).
 
-use crate::acl::{CLUSTER, Operation, Resource};
+use crate::acl::{CLUSTER, Operation, ResourceType};
 use crate::coordinator::transaction::markers::{self, TxnMarker};
 use crate::partitions::find::{find_led, find_topic};
 use crate::protocols::kafka::api::context::RequestContext;
@@ -28,7 +28,7 @@ pub async fn handle(
     _version: i16,
 ) -> WriteTxnMarkersResponse {
     // Tools are an administrator's.
-    let is_allowed = context.sees(Operation::Alter, Resource::Cluster, CLUSTER)
+    let is_allowed = context.sees(Operation::Alter, ResourceType::Cluster, CLUSTER)
         || context.may_to_cluster(Operation::ClusterAction);
     let mut results = Vec::with_capacity(request.markers.len());
     for marker in request.markers {
@@ -86,6 +86,6 @@ async fn write_one(
         let found = find_topic(&image, topic, None)?;
         find_led(&broker.cluster, &found, index, -1)?;
     }
-    let outcomes = markers::write(broker, marker, vec![(topic.to_owned(), index)]).await;
+    let outcomes = markers::write(&broker.markers, marker, vec![(topic.to_owned(), index)]).await;
     outcomes.into_iter().collect()
 }

@@ -2,8 +2,8 @@
 
 use super::spoken::{Choice, Spoken, choices, right};
 use super::{Tab, closed, may_change};
+use crate::CLUSTER;
 use crate::console::{Console, Frame, Result, Section, Visit, render};
-use crate::house::CLUSTER;
 use askama::Template;
 use axum::Router;
 use axum::extract::Query;
@@ -12,7 +12,7 @@ use axum::routing::get;
 use serde::Deserialize;
 use std::net::IpAddr;
 use std::sync::Arc;
-use tidelog_client::{NamePattern, ResourceKind, Rule};
+use tidelog_client::{NamePattern, ResourceType, Rule};
 use tidelog_ops::acl::verdict::{Asked, Known};
 use tidelog_ops::acl::words::{self, plain_sentence};
 
@@ -76,7 +76,7 @@ async fn show(visit: Visit, Query(asked): Query<Question>) -> Result<Response> {
 fn answer(known: &Known, asked: &Question, may_change: bool) -> Result<Answer, String> {
     let (kind, operation) = right(&asked.right).ok_or("What is it that they may do?")?;
     let name = match (kind, asked.name.trim()) {
-        (ResourceKind::Cluster, _) => CLUSTER,
+        (ResourceType::Cluster, _) => CLUSTER,
         (_, "") => return Err(format!("Which {}?", words::word(kind))),
         (_, name) => name,
     };

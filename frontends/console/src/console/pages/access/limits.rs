@@ -1,14 +1,14 @@
 //! What a user may use of each broker.
 
+use crate::CLUSTER;
 use crate::console::{Console, Result, Visit, encoded};
-use crate::house::CLUSTER;
 use axum::Router;
 use axum::extract::{Form, Path};
 use axum::response::Response;
 use axum::routing::post;
 use std::collections::HashMap;
 use std::sync::Arc;
-use tidelog_client::{Admin, Operation, Quota, QuotaEntity, QuotaName, ResourceKind};
+use tidelog_client::{Admin, Operation, Quota, QuotaEntity, QuotaName, ResourceType};
 use tidelog_values::quota::{percentage, positive, rate, size};
 
 /// Of a user, as the form has it.
@@ -45,7 +45,7 @@ fn of(name: QuotaName) -> QuotaEntity {
 
 /// Those of a user, and those of each user without their own. None for who may not see them.
 pub async fn find_quotas(visit: &Visit, admin: &Admin, name: &str) -> Result<Vec<Quota>> {
-    if !visit.may(Operation::DescribeConfigs, (ResourceKind::Cluster, CLUSTER)) {
+    if !visit.may(Operation::DescribeConfigs, (ResourceType::Cluster, CLUSTER)) {
         return Ok(Vec::new());
     }
     let (own, each) = (of(QuotaName::Of(name.to_owned())), of(QuotaName::Default));

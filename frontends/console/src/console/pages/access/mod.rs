@@ -10,13 +10,13 @@ mod spoken;
 mod user;
 mod users;
 
+use crate::CLUSTER;
 use crate::console::{Console, Frame, Result, Section, Visit, render};
-use crate::house::CLUSTER;
 use askama::Template;
 use axum::Router;
 use axum::response::Response;
 use std::sync::Arc;
-use tidelog_client::{Admin, Error, ErrorCode, Operation, ResourceKind, Rule, RuleFilter};
+use tidelog_client::{Admin, Error, ErrorCode, Operation, ResourceType, Rule, RuleFilter};
 use tidelog_ops::acl::words::command;
 
 pub fn routes() -> Router<Arc<Console>> {
@@ -59,13 +59,13 @@ struct Closed {
 
 /// The page for those who may not see who may do what.
 fn closed(visit: &Visit) -> Option<Result<Response>> {
-    if visit.may(Operation::Describe, (ResourceKind::Cluster, CLUSTER)) {
+    if visit.may(Operation::Describe, (ResourceType::Cluster, CLUSTER)) {
         return None;
     }
     let name = visit.person.name.clone();
     let page = Closed {
         frame: visit.frame(Section::Access, "Access"),
-        remedy: command(&name, Operation::Describe, ResourceKind::Cluster, CLUSTER),
+        remedy: command(&name, Operation::Describe, ResourceType::Cluster, CLUSTER),
         name,
     };
     Some(render(visit, &page))
@@ -73,7 +73,7 @@ fn closed(visit: &Visit) -> Option<Result<Response>> {
 
 /// Whether this person may change users and rules.
 fn may_change(visit: &Visit) -> bool {
-    visit.may(Operation::Alter, (ResourceKind::Cluster, CLUSTER))
+    visit.may(Operation::Alter, (ResourceType::Cluster, CLUSTER))
 }
 
 /// The rules that a filter finds; `None` where the cluster asks none.

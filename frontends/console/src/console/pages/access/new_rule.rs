@@ -9,7 +9,7 @@ use axum::extract::{Form, Query};
 use axum::response::Response;
 use axum::routing::get;
 use std::sync::Arc;
-use tidelog_client::{ResourceKind, Rule};
+use tidelog_client::{ResourceType, Rule};
 use tidelog_ops::acl::warnings;
 use tidelog_ops::acl::words::{plain_sentence, user};
 
@@ -94,7 +94,7 @@ async fn look_ahead(visit: &Visit, rule: &Rule) -> Result<Preview> {
         examples: Vec::new(),
         warnings: warnings::of(&*visit.admin().await?, std::slice::from_ref(rule)).await,
     };
-    if rule.kind == ResourceKind::Topic {
+    if rule.kind == ResourceType::Topic {
         let topics = visit.console.house.topics(&visit.person).into_iter();
         let covered = topics.filter(|topic| rule.names.covers(&topic.name));
         let covered: Vec<_> = covered.map(|topic| topic.name).collect();

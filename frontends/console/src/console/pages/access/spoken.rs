@@ -2,7 +2,7 @@
 
 use crate::console::encoded;
 use serde::Deserialize;
-use tidelog_client::{NamePattern, Operation, ResourceKind, Rule};
+use tidelog_client::{NamePattern, Operation, ResourceType, Rule};
 use tidelog_ops::acl::words::{self, KINDS, host, option, option_of, pattern, plain_deed, verb};
 
 /// In `kind`: names as people type them, where a star at the end stands for the rest.
@@ -50,12 +50,12 @@ fn heading(word: &str) -> String {
     first.chain(letters).collect()
 }
 
-fn code(kind: ResourceKind, operation: Operation) -> String {
+fn code(kind: ResourceType, operation: Operation) -> String {
     format!("{}.{}", option_of(kind), option(operation))
 }
 
 /// What a right is about, and what is done.
-pub fn right(code: &str) -> Option<(ResourceKind, Operation)> {
+pub fn right(code: &str) -> Option<(ResourceType, Operation)> {
     let all = KINDS.iter().flat_map(|(kind, _, _, operations)| {
         let all = operations.iter().chain(&[Operation::All]);
         all.map(|operation| (*kind, *operation))
@@ -89,7 +89,7 @@ impl Spoken {
             return Err("Whose rule is it? A star stands for everybody.".to_owned());
         }
         let (kind, operation) = right(&self.right).ok_or("What is it that they may do?")?;
-        let mut rule = if kind == ResourceKind::Cluster {
+        let mut rule = if kind == ResourceType::Cluster {
             Rule::allow_to_cluster(user, operation)
         } else {
             let names = match &*self.kind {
@@ -168,7 +168,7 @@ mod tests {
                     let prefixed = NamePattern::Prefixed(names.to_owned());
                     for names in [literal, prefixed] {
                         let mut rule = Rule::allow("CN=a,O=b/c&d", operation, kind, names);
-                        if kind == ResourceKind::Cluster {
+                        if kind == ResourceType::Cluster {
                             rule = Rule::allow_to_cluster("ann", operation);
                         }
                         let rule = rule.from_host("10.0.0.0/8").denied();

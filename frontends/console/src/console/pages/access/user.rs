@@ -4,9 +4,9 @@ use super::limits::{Limit, find_quotas, limits};
 use super::spoken::Line;
 use super::users::{mechanisms, set_password};
 use super::{Tab, closed, find_rules, may_change};
+use crate::CLUSTER;
 use crate::console::amounts::counted;
 use crate::console::{Console, Frame, Result, Section, Trouble, Visit, encoded, render};
-use crate::house::CLUSTER;
 use askama::Template;
 use axum::Router;
 use axum::extract::{Form, Path};
@@ -14,7 +14,7 @@ use axum::response::Response;
 use axum::routing::{get, post};
 use serde::Deserialize;
 use std::sync::Arc;
-use tidelog_client::{Admin, Operation, ResourceKind, RuleFilter, ScramUser};
+use tidelog_client::{Admin, Operation, ResourceType, RuleFilter, ScramUser};
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new()
@@ -67,7 +67,7 @@ async fn show(visit: Visit, Path(name): Path<String>) -> Result<Response> {
         rules,
         limits: limits(&quotas, &name),
         may_change: may_change(&visit),
-        may_limit: visit.may(Operation::AlterConfigs, (ResourceKind::Cluster, CLUSTER)),
+        may_limit: visit.may(Operation::AlterConfigs, (ResourceType::Cluster, CLUSTER)),
         is_private: visit.is_private,
         is_me: visit.person.name == name,
         name,

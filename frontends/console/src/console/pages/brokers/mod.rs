@@ -13,7 +13,7 @@ use crate::console::{Console, Result, Trouble, Visit};
 use crate::figures::{Broker, Cluster};
 use axum::Router;
 use std::sync::Arc;
-use tidelog_client::{Operation, ResourceKind};
+use tidelog_client::{Operation, ResourceType};
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new()
@@ -75,7 +75,7 @@ async fn cluster(visit: &Visit) -> Result<Cluster> {
 }
 
 fn may(visit: &Visit, what: Operation) -> bool {
-    visit.may(what, (ResourceKind::Cluster, crate::house::CLUSTER))
+    visit.may(what, (ResourceType::Cluster, crate::CLUSTER))
 }
 
 /// In what state a broker is: classes of tags, and words.

@@ -1,8 +1,9 @@
 //! One setting of a broker, to be changed while it runs, or taken back.
 
-use super::settings::{find, set_by};
+use super::settings::find;
 use super::{About, Tab, may};
 use crate::console::amounts::of_setting;
+use crate::console::pages::settings::{read_change, set_by};
 use crate::console::{Console, Frame, Result, Section, Trouble, Visit, encoded, render};
 use askama::Template;
 use axum::Router;
@@ -12,7 +13,6 @@ use axum::routing::get;
 use serde::Deserialize;
 use std::sync::Arc;
 use tidelog_client::{ConfigChange, ConfigExplained, ConfigResource, ConfigSource, Operation};
-use tidelog_values::units::plain_number;
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new().route(
@@ -84,12 +84,9 @@ async fn change(
         encoded(&name),
         encoded(&asked.value)
     );
-    let typed = asked.value.trim();
-    let change = match plain_number(&name, typed) {
-        _ if asked.reset == "yes" => ConfigChange::Delete(name.clone()),
-        Ok(Some(number)) => ConfigChange::Set(name.clone(), number.to_string()),
-        Ok(None) => ConfigChange::Set(name.clone(), typed.to_owned()),
-        Err(error) => return Ok(visit.not_done(&again, format!("{name} {error}."))),
+    let change = match read_change(&name, &asked.value, &asked.reset) {
+        Ok(change) => change,
+        Err(error) => return Ok(visit.not_done(&again, error)),
     };
     let (resource, whose) = match asked.all.as_str() {
         "yes" => (ConfigResource::AllBrokers, "all brokers".to_owned()),

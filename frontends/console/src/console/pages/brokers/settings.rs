@@ -1,7 +1,7 @@
 //! What a broker is set to.
 
 use super::{About, Tab, may};
-use crate::console::amounts::of_setting;
+use crate::console::pages::settings::SettingsTable;
 use crate::console::{Console, Frame, Result, Section, Trouble, Visit, render};
 use askama::Template;
 use axum::Router;
@@ -31,8 +31,7 @@ struct Page {
     frame: Frame,
     about: About,
     which: Which,
-    rows: Vec<ConfigExplained>,
-    may_change: bool,
+    table: SettingsTable,
 }
 
 async fn show(visit: Visit, Path(id): Path<i32>, Query(which): Query<Which>) -> Result<Response> {
@@ -47,10 +46,14 @@ async fn show(visit: Visit, Path(id): Path<i32>, Query(which): Query<Which>) -> 
     });
     let page = Page {
         frame: visit.frame(Section::Brokers, format!("Settings of broker {id}")),
-        may_change: may(&visit, Operation::AlterConfigs),
+        table: SettingsTable {
+            rows,
+            resource_url: about.address(),
+            own_source: ConfigSource::DynamicBroker,
+            may_change: may(&visit, Operation::AlterConfigs),
+        },
         about,
         which,
-        rows,
     };
     render(&visit, &page)
 }
@@ -68,14 +71,4 @@ pub async fn find(visit: &Visit, about: &About) -> Result<Vec<ConfigExplained>> 
     }
     let admin = visit.admin().await?;
     Ok(admin.explain_configs(&ConfigResource::Broker(id)).await?)
-}
-
-/// Who has set a value.
-pub fn set_by(source: ConfigSource) -> &'static str {
-    match source {
-        ConfigSource::DynamicBroker => "running broker",
-        ConfigSource::DynamicDefaultBroker => "all running brokers",
-        ConfigSource::StaticBroker => "start",
-        _ => "default",
-    }
 }

@@ -18,7 +18,7 @@ use axum::Router;
 use axum::response::Response;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tidelog_client::{Error, ErrorCode, GroupDescription, GroupMember, Operation, ResourceKind};
+use tidelog_client::{Error, ErrorCode, GroupDescription, GroupMember, Operation, ResourceType};
 use tidelog_ops::progress::{Progress, total};
 use tidelog_ops::reset::progress;
 use tidelog_ops::{DEAD, Offsets, SHARE};
@@ -128,7 +128,7 @@ pub struct May {
 
 impl May {
     pub fn of(visit: &Visit, group: &str) -> May {
-        let may = |what| visit.may(what, (ResourceKind::Group, group));
+        let may = |what| visit.may(what, (ResourceType::Group, group));
         May {
             read: may(Operation::Read),
             delete: may(Operation::Delete),

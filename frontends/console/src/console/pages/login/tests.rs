@@ -1,8 +1,8 @@
 //! The way in, through all that a request passes.
 
 use super::inside;
-use crate::house::{Caller, House, Listed, Person};
 use crate::routes;
+use crate::{Caller, House, Listed, Person};
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::http::{Request, StatusCode, header};
@@ -13,7 +13,6 @@ use std::collections::HashMap;
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
-use tidelog_client::ByteStream;
 use tower::ServiceExt as _;
 
 const HOST: &str = "127.0.0.1:9292";
@@ -48,7 +47,7 @@ impl House for Shut {
         "localhost:0".to_owned()
     }
 
-    fn connect(&self, _: &Person, _: &str) -> io::Result<Box<dyn ByteStream>> {
+    fn connect(&self, _: &Person, _: &str) -> io::Result<tokio::io::DuplexStream> {
         Err(io::ErrorKind::Unsupported.into())
     }
 

@@ -3,6 +3,7 @@
 use super::settings::find;
 use super::{About, Tab};
 use crate::console::amounts::of_setting;
+use crate::console::pages::settings::{display_value, read_change};
 use crate::console::{Console, Frame, Result, Section, Trouble, Visit, encoded, render};
 use askama::Template;
 use axum::Router;
@@ -12,7 +13,6 @@ use axum::routing::get;
 use serde::Deserialize;
 use std::sync::Arc;
 use tidelog_client::{ConfigChange, ConfigExplained, ConfigResource, ConfigSource};
-use tidelog_values::units::plain_number;
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new().route(
@@ -37,23 +37,6 @@ struct Given {
     reset: String,
 }
 
-impl Given {
-    /// The change, and what is told of it.
-    fn read(&self, name: &str) -> Result<(ConfigChange, String), String> {
-        if self.reset == "yes" {
-            let text = format!("{name} has its default again.");
-            return Ok((ConfigChange::Delete(name.to_owned()), text));
-        }
-        let value = self.value.trim();
-        let number = plain_number(name, value).map_err(|error| format!("{name} {error}."))?;
-        let value = number.map_or_else(|| value.to_owned(), |number| number.to_string());
-        let told = of_setting(name, &value).unwrap_or_else(|| value.clone());
-        let told = if told.is_empty() { "empty" } else { &told };
-        let text = format!("{name} is {told}.");
-        Ok((ConfigChange::Set(name.to_owned(), value), text))
-    }
-}
-
 async fn ask(visit: Visit, Path((name, setting)): Path<(String, String)>) -> Result<Response> {
     let queue = About::of(&visit, &name, Tab::Settings).await?;
     let mut settings = find(&visit, &name).await?.into_iter();
@@ -73,9 +56,13 @@ async fn change(
 ) -> Result<Response> {
     let settings = format!("/ui/queues/{}/settings", encoded(&name));
     let here = format!("{settings}/{}", encoded(&setting));
-    let (change, text) = match given.read(&setting) {
-        Ok(read) => read,
+    let change = match read_change(&setting, &given.value, &given.reset) {
+        Ok(change) => change,
         Err(refusal) => return Ok(visit.not_done(&here, refusal)),
+    };
+    let text = match &change {
+        ConfigChange::Set(_, value) => format!("{setting} is {}.", display_value(&setting, value)),
+        _ => format!("{setting} is reset to its default."),
     };
     let resource = ConfigResource::Group(name);
     let admin = visit.admin().await?;
@@ -84,24 +71,4 @@ async fn change(
         Ok(()) => visit.done(&settings, text),
         Err(error) => visit.not_done(&here, format!("{error}.")),
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn amounts_are_taken_as_people_write_them() {
-        let given = |value: &str, reset: &str| Given {
-            value: value.to_owned(),
-            reset: reset.to_owned(),
-        };
-        let name = "share.record.lock.duration.ms";
-        let set = ConfigChange::Set(name.to_owned(), "90000".to_owned());
-        let text = format!("{name} is 1 minute 30 seconds.");
-        assert_eq!(given(" 90s ", "").read(name), Ok((set, text)));
-        assert!(given("soon", "").read(name).unwrap_err().contains("1h30m"));
-        let (change, _) = given("soon", "yes").read(name).unwrap();
-        assert_eq!(change, ConfigChange::Delete(name.to_owned()));
-    }
 }

@@ -1,7 +1,7 @@
 //! What a queue is set to.
 
 use super::{About, Tab};
-use crate::console::amounts::of_setting;
+use crate::console::pages::settings::SettingsTable;
 use crate::console::{Console, Frame, Result, Section, Trouble, Visit, render};
 use askama::Template;
 use axum::Router;
@@ -23,14 +23,20 @@ pub fn routes() -> Router<Arc<Console>> {
 struct Page {
     frame: Frame,
     queue: About,
-    rows: Vec<ConfigExplained>,
+    table: SettingsTable,
 }
 
 async fn show(visit: Visit, Path(name): Path<String>) -> Result<Response> {
+    let queue = About::of(&visit, &name, Tab::Settings).await?;
     let page = Page {
-        queue: About::of(&visit, &name, Tab::Settings).await?,
         frame: visit.frame(Section::Queues, &name),
-        rows: find(&visit, &name).await?,
+        table: SettingsTable {
+            rows: find(&visit, &name).await?,
+            resource_url: queue.address(),
+            own_source: ConfigSource::Group,
+            may_change: queue.may.alter,
+        },
+        queue,
     };
     render(&visit, &page)
 }

@@ -1,9 +1,9 @@
 //! A new topic.
 
 use super::{address, said};
+use crate::CLUSTER;
 use crate::console::amounts::counted;
 use crate::console::{Console, Frame, Notice, Result, Section, Visit, render};
-use crate::house::CLUSTER;
 use askama::Template;
 use axum::Router;
 use axum::extract::Form;
@@ -12,7 +12,7 @@ use axum::routing::get;
 use serde::Deserialize;
 use std::str::FromStr;
 use std::sync::Arc;
-use tidelog_client::{ConfigResource, NewTopic, Operation, ResourceKind};
+use tidelog_client::{ConfigResource, NewTopic, Operation, ResourceType};
 use tidelog_values::units::{duration_ms, plain_number, size_bytes};
 
 pub fn routes() -> Router<Arc<Console>> {
@@ -23,7 +23,7 @@ pub fn routes() -> Router<Arc<Console>> {
 /// Whether whoever looks may create topics, at least of some names.
 pub fn may_create(visit: &Visit) -> bool {
     let may = |kind, name| visit.may(Operation::Create, (kind, name));
-    may(ResourceKind::Cluster, CLUSTER) || may(ResourceKind::Topic, "")
+    may(ResourceType::Cluster, CLUSTER) || may(ResourceType::Topic, "")
 }
 
 /// What was typed. What is empty is left to the cluster.
@@ -80,7 +80,7 @@ impl Defaults {
                 .await
                 .ok()
         };
-        let may_see = visit.may(Operation::DescribeConfigs, (ResourceKind::Cluster, CLUSTER));
+        let may_see = visit.may(Operation::DescribeConfigs, (ResourceType::Cluster, CLUSTER));
         let settings = if may_see { found.await } else { None };
         let value = |name: &str| {
             let mut settings = settings.iter().flatten();

@@ -12,7 +12,7 @@ use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidelog_client::{Error, ErrorCode, PartitionContents, StartPosition, TopicPartition};
-use tidelog_values::date_time::now_ms;
+use tidelog_values::clock::now_ms;
 use tidelog_values::position::{Place, place};
 
 /// More partitions are only counted.

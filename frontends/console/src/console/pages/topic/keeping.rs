@@ -5,7 +5,7 @@ use super::held::records;
 use crate::console::amounts::{count, counted, duration, size};
 use crate::console::{Result, Visit};
 use tidelog_client::StartPosition;
-use tidelog_values::date_time::now_ms;
+use tidelog_values::clock::now_ms;
 
 const POLICY: &str = "cleanup.policy";
 const TIME: &str = "retention.ms";

@@ -16,7 +16,7 @@ use axum::routing::get;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tidelog_client::{Error, Operation, ResourceKind, TopicInfo};
+use tidelog_client::{Error, Operation, ResourceType, TopicInfo};
 
 const ROWS: usize = 50;
 
@@ -48,7 +48,7 @@ impl Rights {
     pub fn of(visit: &Visit, topic: &str) -> Rights {
         let may = |what| {
             let house = &visit.console.house;
-            house.may(&visit.person, what, (ResourceKind::Topic, topic))
+            house.may(&visit.person, what, (ResourceType::Topic, topic))
         };
         Rights {
             read: may(Operation::Read),

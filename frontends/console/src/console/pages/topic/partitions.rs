@@ -2,10 +2,10 @@
 
 use super::held::records;
 use super::{About, Tab};
+use crate::CLUSTER;
 use crate::console::amounts::{count, counted, size};
 use crate::console::chart::{Chart, Unit};
 use crate::console::{Console, Frame, Result, Section, Visit, render};
-use crate::house::CLUSTER;
 use askama::Template;
 use axum::Router;
 use axum::extract::{Path, Query};
@@ -16,7 +16,7 @@ use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidelog_client::{
-    Operation, PartitionInfo, Reassignment, ResourceKind, TopicInfo, TopicPartition,
+    Operation, PartitionInfo, Reassignment, ResourceType, TopicInfo, TopicPartition,
 };
 
 const ROWS: usize = 50;
@@ -92,7 +92,7 @@ async fn show(
         ]
     });
     let only = if shows_ill { "only=ill&" } else { "" };
-    let may = |what| !topic.info.internal && visit.may(what, (ResourceKind::Topic, &name));
+    let may = |what| !topic.info.internal && visit.may(what, (ResourceType::Topic, &name));
     let page = Page {
         frame: visit.frame(Section::Topics, &name),
         written,
@@ -129,7 +129,7 @@ type Moves = BTreeMap<i32, Reassignment>;
 
 /// Who may not see moves is shown none.
 async fn moves(visit: &Visit, topic: &str, partitions: &[&PartitionInfo]) -> Moves {
-    if !visit.may(Operation::Describe, (ResourceKind::Cluster, CLUSTER)) {
+    if !visit.may(Operation::Describe, (ResourceType::Cluster, CLUSTER)) {
         return Moves::new();
     }
     let places = partitions.iter();

@@ -1,9 +1,10 @@
 //! One setting of a topic, to be changed or taken back: first what that does, then the change.
 
 use super::keeping::Keeping;
-use super::settings::{find, keeping, set_by};
+use super::settings::{find, keeping};
 use super::{About, Tab, address, confirmed, said};
 use crate::console::amounts::of_setting;
+use crate::console::pages::settings::{display_value, read_change, set_by};
 use crate::console::{Console, Frame, Result, Section, Trouble, Visit, encoded, render};
 use askama::Template;
 use axum::Router;
@@ -13,7 +14,6 @@ use axum::routing::get;
 use serde::Deserialize;
 use std::sync::Arc;
 use tidelog_client::{ConfigChange, ConfigExplained, ConfigResource, ConfigSource};
-use tidelog_values::units::plain_number;
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new().route(
@@ -126,18 +126,13 @@ async fn plan(
 
 /// The change, and the value that holds then.
 fn read(setting: &ConfigExplained, asked: &Asked) -> Result<(ConfigChange, String), String> {
-    let name = &setting.entry.name;
-    if asked.reset == "yes" {
-        let inherited = setting.inherited.as_ref().map(|(value, _)| value.clone());
-        return Ok((
-            ConfigChange::Delete(name.clone()),
-            inherited.unwrap_or_default(),
-        ));
-    }
-    let typed = asked.value.as_deref().unwrap_or_default().trim();
-    let number = plain_number(name, typed).map_err(|error| format!("{name} {error}."))?;
-    let value = number.map_or_else(|| typed.to_owned(), |number| number.to_string());
-    Ok((ConfigChange::Set(name.clone(), value.clone()), value))
+    let value = asked.value.as_deref().unwrap_or_default();
+    let change = read_change(&setting.entry.name, value, &asked.reset)?;
+    let value = match (&change, &setting.inherited) {
+        (ConfigChange::Set(_, value), _) | (_, Some((value, _))) => value.clone(),
+        _ => String::new(),
+    };
+    Ok((change, value))
 }
 
 async fn change(
@@ -173,8 +168,7 @@ async fn change(
     Ok(match changed {
         Ok(()) => {
             let name = &setting.entry.name;
-            let value = of_setting(name, &plan.value).unwrap_or(plan.value);
-            let value = if value.is_empty() { "empty" } else { &value };
+            let value = display_value(name, &plan.value);
             let place = format!("{}/settings", topic.address());
             visit.done(&place, format!("{name} is {value}."))
         }

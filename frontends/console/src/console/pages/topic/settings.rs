@@ -2,7 +2,7 @@
 
 use super::keeping::Keeping;
 use super::{About, Tab};
-use crate::console::amounts::of_setting;
+use crate::console::pages::settings::SettingsTable;
 use crate::console::{Console, Frame, Result, Section, Trouble, Visit, render};
 use askama::Template;
 use axum::Router;
@@ -12,7 +12,7 @@ use axum::routing::get;
 use serde::Deserialize;
 use std::sync::Arc;
 use tidelog_client::{
-    ConfigExplained, ConfigResource, ConfigSource, ErrorCode, Operation, ResourceKind,
+    ConfigExplained, ConfigResource, ConfigSource, ErrorCode, Operation, ResourceType,
 };
 
 pub fn routes() -> Router<Arc<Console>> {
@@ -31,13 +31,12 @@ struct Which {
 struct Page {
     frame: Frame,
     topic: About,
-    rows: Vec<ConfigExplained>,
+    table: SettingsTable,
     keeping: String,
     only_changed: bool,
     /// How many differ from their defaults, of all.
     changed: usize,
     all: usize,
-    may_change: bool,
     may_delete: bool,
 }
 
@@ -47,7 +46,7 @@ async fn show(
     Query(which): Query<Which>,
 ) -> Result<Response> {
     let topic = About::of(&visit, &name, Tab::Settings).await?;
-    let mut rows = find(&visit, &name).await?;
+    let rows = find(&visit, &name).await?;
     let is_changed = |row: &ConfigExplained| row.entry.source != ConfigSource::Default;
     let only_changed = which.only == "changed";
     let page = Page {
@@ -55,12 +54,16 @@ async fn show(
         keeping: keeping(&rows).in_words(),
         changed: rows.iter().filter(|row| is_changed(row)).count(),
         all: rows.len(),
-        may_change: visit.may(Operation::AlterConfigs, (ResourceKind::Topic, &name)),
         may_delete: !topic.info.internal
-            && visit.may(Operation::Delete, (ResourceKind::Topic, &name)),
-        rows: {
-            rows.retain(|row| !only_changed || is_changed(row));
-            rows
+            && visit.may(Operation::Delete, (ResourceType::Topic, &name)),
+        table: SettingsTable {
+            rows: rows
+                .into_iter()
+                .filter(|row| !only_changed || is_changed(row))
+                .collect(),
+            resource_url: topic.address(),
+            own_source: ConfigSource::Topic,
+            may_change: visit.may(Operation::AlterConfigs, (ResourceType::Topic, &name)),
         },
         only_changed,
         topic,
@@ -88,16 +91,4 @@ pub fn keeping(settings: &[ConfigExplained]) -> Keeping {
         let setting = settings.iter().find(|setting| setting.entry.name == name)?;
         setting.entry.value.as_deref()
     })
-}
-
-/// Who has set a value.
-pub fn set_by(source: &ConfigSource) -> &'static str {
-    match source {
-        ConfigSource::Topic => "this topic",
-        ConfigSource::DynamicBroker | ConfigSource::DynamicDefaultBroker => {
-            "the brokers, while they run"
-        }
-        ConfigSource::StaticBroker => "the brokers",
-        _ => "default",
-    }
 }

@@ -5,7 +5,9 @@ use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, ready};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use tidelog_client::{ByteStream, Operation, ResourceKind, TopicPartition};
+use tidelog_proto_kafka::TopicPartition;
+use tidelog_proto_kafka::acl::{Operation, ResourceType};
+use tokio::io::DuplexStream;
 
 /// Who asks, as far as the connection tells. Each request has one among its extensions.
 #[derive(Debug, Clone, Copy)]
@@ -39,9 +41,6 @@ pub struct Listed {
     /// Made by the cluster for itself.
     pub is_internal: bool,
 }
-
-/// The name of the one resource that is a cluster.
-pub const CLUSTER: &str = "kafka-cluster";
 
 /// The broker whose port it is.
 pub trait House: Send + Sync + 'static {
@@ -77,7 +76,7 @@ pub trait House: Send + Sync + 'static {
     /// Whether a person may do something to what is named, of a cluster [`CLUSTER`]; without a name
     /// to anything of that kind. From memory: a button that would be refused is not shown. What is
     /// done is judged again.
-    fn may(&self, _person: &Person, _what: Operation, _to: (ResourceKind, &str)) -> bool {
+    fn may(&self, _person: &Person, _what: Operation, _to: (ResourceType, &str)) -> bool {
         true
     }
 
@@ -88,7 +87,7 @@ pub trait House: Send + Sync + 'static {
     ///
     /// # Errors
     /// When there is no such broker.
-    fn connect(&self, person: &Person, address: &str) -> io::Result<Box<dyn ByteStream>>;
+    fn connect(&self, person: &Person, address: &str) -> io::Result<DuplexStream>;
 
     /// All topics that a person may see, by name; from memory, however many there are.
     fn topics(&self, person: &Person) -> Vec<Listed>;

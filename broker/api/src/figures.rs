@@ -1,34 +1,32 @@
 //! What brokers know of themselves and remember of the last hour, as pages get it.
 
 use std::collections::BTreeMap;
-use tidelog_client::TopicPartition;
+use tidelog_proto_kafka::TopicPartition;
 
-/// What a broker remembers.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+/// What is remembered of a broker as a whole. Others are told the numbers, which never change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Enumeration)]
+#[repr(i32)]
 pub enum Figure {
-    /// Records written to partitions that it leads, a second.
-    RecordsWritten,
-    /// Their bytes, a second.
-    BytesWritten,
-    /// Records that it has sent to consumers, a second.
-    RecordsRead,
-    /// Their bytes, a second.
-    BytesRead,
-    /// Requests that it has answered, a second.
-    Requests,
-    /// Milliseconds from a produce request to its answer: half of them took less.
-    ProduceP50,
-    /// 99 % of them took less.
-    ProduceP99,
-    /// Milliseconds it took to find records for consumers, without the wait for new ones.
-    FetchP50,
-    FetchP99,
+    /// Written to partitions that it leads, a second.
+    RecordsWritten = 0,
+    BytesWritten = 1,
+    /// Sent to consumers, a second.
+    RecordsRead = 2,
+    BytesRead = 3,
+    /// Answered, a second.
+    Requests = 4,
+    /// Milliseconds from a produce request to its answer.
+    ProduceP50 = 5,
+    ProduceP99 = 6,
+    /// Milliseconds to find records for a consumer, without the wait for new ones.
+    FetchP50 = 7,
+    FetchP99 = 8,
     /// Bytes of its replicas.
-    Stored,
+    Stored = 9,
     /// Partitions that it leads.
-    Led,
-    /// Records that groups have not read yet whose offsets it keeps.
-    Lag,
+    Led = 10,
+    /// Records that the groups it coordinates have not read.
+    Lag = 11,
 }
 
 /// The cluster from the memory of its brokers.
