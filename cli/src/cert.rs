@@ -25,6 +25,7 @@ pub enum Cert {
                       everybody may have, and ca.key, with which anybody could pass for a broker: \
                       keep that off the brokers' machines."
     )]
+    #[command(name = "ca", alias = "authority")]
     Authority(NewAuthority),
     /// Make a certificate for a broker
     #[command(

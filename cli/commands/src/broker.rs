@@ -41,7 +41,7 @@ enum Command {
         #[arg(value_parser = which)]
         id: Which,
         /// Also what is left at its default
-        #[arg(long)]
+        #[arg(long = "all-configs", alias = "all")]
         all: bool,
     },
     /// Show the replicas on a broker's disk, and the bytes they take
@@ -198,6 +198,7 @@ async fn disk(admin: &Admin, id: i32, json: bool) -> Result<()> {
             let line = json!({
                 "broker": id, "topic": &*place.topic, "partition": place.partition,
                 "bytes": replica.bytes, "lag_records": replica.lag_records,
+                "directory": replica.folder,
                 "folder": replica.folder,
             });
             writeln!(out, "{line}")?;

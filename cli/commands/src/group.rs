@@ -69,7 +69,7 @@ enum Command {
     Settings {
         group: String,
         /// Also what is left at its default
-        #[arg(long)]
+        #[arg(long = "all-configs", alias = "all")]
         all: bool,
     },
     /// Change settings of a group

@@ -26,7 +26,7 @@ impl Names {
             return None;
         }
         match (argument.get_id().as_str(), command) {
-            ("topic" | "topics" | "letters", _) => Some(Names::Topics),
+            ("topic" | "topics" | "dead_letter_topic", _) => Some(Names::Topics),
             ("group" | "groups" | "to_group", _) => Some(Names::Groups),
             ("broker" | "brokers", _) | ("to", "topic") => Some(Names::Brokers),
             ("user" | "users" | "of_user", _) => Some(Names::Users),

@@ -60,13 +60,13 @@ pub fn tell_numbers(set: &[Assignment]) {
 pub struct Changes {
     /// Set NAME to VALUE; may be given several times. Times and sizes may have units: 7d, 1h30m,
     /// 10MB, 1GiB
-    #[arg(long, value_name = "NAME=VALUE", value_parser = assignment)]
-    set: Vec<Assignment>,
+    #[arg(long, short, alias = "set", value_name = "NAME=VALUE", value_parser = assignment)]
+    config: Vec<Assignment>,
     /// Back to what holds without it; may be given several times
-    #[arg(long, value_name = "NAME")]
-    delete: Vec<String>,
+    #[arg(long, alias = "delete", value_name = "NAME")]
+    delete_config: Vec<String>,
     /// Only check whether it could be done
-    #[arg(long)]
+    #[arg(long, alias = "validate-only")]
     dry_run: bool,
 }
 
@@ -76,14 +76,14 @@ impl Changes {
     /// # Errors
     /// When there are none, or the broker refuses one: then none is made.
     pub async fn make(self, admin: &Admin, of: &ConfigResource) -> Result<&'static str> {
-        let set = self.set.iter().map(Assignment::change);
-        let delete = self.delete.into_iter().map(ConfigChange::Delete);
+        let set = self.config.iter().map(Assignment::change);
+        let delete = self.delete_config.into_iter().map(ConfigChange::Delete);
         let changes: Vec<_> = set.chain(delete).collect();
         if changes.is_empty() {
             bail!("nothing to change; give --set or --delete");
         }
         admin.alter_configs(of, &changes, self.dry_run).await?;
-        tell_numbers(&self.set);
+        tell_numbers(&self.config);
         Ok(if self.dry_run {
             "could alter"
         } else {

@@ -4,7 +4,7 @@
 use clap::Command;
 
 /// Our word, and those of `kcat`, `rpk`, `nats` and of shells.
-const SYNONYMS: [(&str, &[&str]); 11] = [
+const SYNONYMS: [(&str, &[&str]); 12] = [
     ("produce", &["pub"]),
     ("consume", &["sub"]),
     ("list", &["ls"]),
@@ -14,6 +14,7 @@ const SYNONYMS: [(&str, &[&str]); 11] = [
     ("add", &["create"]),
     ("delete", &["rm", "remove"]),
     ("remove", &["rm", "delete"]),
+    ("move", &["reassign"]),
     ("reset-offsets", &["seek"]),
     ("delete-records", &["trim-prefix", "purge"]),
 ];

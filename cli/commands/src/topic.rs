@@ -81,11 +81,14 @@ struct Alter {
     partitions: Option<i32>,
     /// Set a setting; may be given several times. Times and sizes may have units: 7d, 1h30m, 10MB,
     /// 1GiB
-    #[arg(long, short, value_name = "NAME=VALUE", value_parser = assignment)]
+    #[arg(long, short, alias = "set", value_name = "NAME=VALUE", value_parser = assignment)]
     config: Vec<Assignment>,
     /// Give a setting its default value again; may be given several times
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, alias = "delete", value_name = "NAME")]
     delete_config: Vec<String>,
+    /// Validate the changes to settings without applying them
+    #[arg(long, alias = "validate-only", conflicts_with = "partitions")]
+    dry_run: bool,
 }
 
 #[derive(Debug, Args)]
@@ -140,9 +143,16 @@ impl Alter {
         let changes: Vec<_> = set.chain(deleted).collect();
         if !changes.is_empty() {
             let resource = ConfigResource::Topic(self.name.clone());
-            admin.alter_configs(&resource, &changes, false).await?;
+            admin
+                .alter_configs(&resource, &changes, self.dry_run)
+                .await?;
         }
-        done(json, &self.name, "altered")?;
+        let action = if self.dry_run {
+            "could alter"
+        } else {
+            "altered"
+        };
+        done(json, &self.name, action)?;
         settings::tell_numbers(&self.config);
         warn_of_replicas(admin, &self.name, &self.config).await;
         Ok(())

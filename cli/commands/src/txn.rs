@@ -36,7 +36,7 @@ enum Command {
         #[arg(long)]
         topic: String,
         /// The partition's number, from 0 on
-        #[arg(long, value_parser = clap::value_parser!(i32).range(0..))]
+        #[arg(long, short, value_parser = clap::value_parser!(i32).range(0..))]
         partition: i32,
     },
     /// Abort a transaction
@@ -85,7 +85,7 @@ struct Abort {
     #[arg(long, requires = "partition")]
     topic: Option<String>,
     /// The partition's number, from 0 on
-    #[arg(long, requires = "start_offset", value_parser = clap::value_parser!(i32).range(0..))]
+    #[arg(long, short, requires = "start_offset", value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
     /// Where the transaction begins there, as `txn producers` shows it
     #[arg(long, requires = "topic", value_parser = clap::value_parser!(i64).range(0..))]

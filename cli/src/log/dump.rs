@@ -29,7 +29,7 @@ pub struct Dump {
     #[arg(long)]
     records: bool,
     /// Only batches that end at or after this offset
-    #[arg(long, value_name = "OFFSET")]
+    #[arg(long = "offset", alias = "from", value_name = "OFFSET")]
     from: Option<i64>,
     /// Stop after so many batches or entries
     #[arg(long, value_name = "N")]

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use tempfile::TempDir;
 use tidelog_client::{
-    Admin, ClientConfig, NamePattern, Operation, Producer, ProducerConfig, Record, ResourceKind,
+    Admin, ClientConfig, NamePattern, Operation, Producer, ProducerConfig, Record, ResourceType,
     Rule, Sasl, ScramCredential, ScramHash, StartPosition,
 };
 use tidelog_tests::cluster::{ClusterOptions, binary};
@@ -145,7 +145,7 @@ async fn sessions_end_unnoticed(doors: &Doors) -> Result<()> {
     let credential = ScramCredential::new(ScramHash::Sha512);
     root.set_password("dan", "secret", credential).await?;
     let topic = NamePattern::Literal("sessions".to_owned());
-    let may_write = Rule::allow("dan", Operation::Write, ResourceKind::Topic, topic);
+    let may_write = Rule::allow("dan", Operation::Write, ResourceType::Topic, topic);
     root.create_rules(&[may_write]).await?;
     let sasl = Sasl::scram(ScramHash::Sha512, "dan", "secret");
     let client = ClientConfig::new(&doors.login).with_sasl(sasl);

@@ -24,7 +24,7 @@ use kafka_protocol::messages::offset_for_leader_epoch_request::{
 };
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;
-use tidelog_client::{NewTopic, Operation, ResourceKind, Rule};
+use tidelog_client::{NewTopic, Operation, ResourceType, Rule};
 use tidelog_tests::batch::Batch;
 use tidelog_tests::produce::{PRODUCE_VERSION, request as produce};
 use tidelog_tests::read::topic_name;
@@ -47,11 +47,11 @@ const NO_CLUSTER: ResponseError = ResponseError::ClusterAuthorizationFailed;
 const NO_TRANSACTION: ResponseError = ResponseError::TransactionalIdAuthorizationFailed;
 
 fn topic(operation: Operation) -> Rule {
-    allow(operation, ResourceKind::Topic, SECRET)
+    allow(operation, ResourceType::Topic, SECRET)
 }
 
 fn transaction(operation: Operation) -> Rule {
-    allow(operation, ResourceKind::TransactionalId, TRANSACTION)
+    allow(operation, ResourceType::TransactionalId, TRANSACTION)
 }
 
 fn text(text: &'static str) -> StrBytes {
@@ -170,7 +170,7 @@ fn topics() -> Vec<Row> {
             .with_partitions(vec![moved]),
     ]);
     let list = ListPartitionReassignmentsRequest::default().with_topics(None);
-    let delete_it = allow(Operation::Delete, ResourceKind::Topic, MADE);
+    let delete_it = allow(Operation::Delete, ResourceType::Topic, MADE);
     vec![
         Row::new(
             (describe(SECRET), 9),
@@ -237,7 +237,7 @@ async fn creation_on_demand_takes_its_right(secured: &Secured) -> Result<()> {
         Ok(wire.call(&request, 9).await?.topics[0].error_code)
     };
     let rules = [Operation::Describe, Operation::Create]
-        .map(|operation| allow(operation, ResourceKind::Topic, MADE));
+        .map(|operation| allow(operation, ResourceType::Topic, MADE));
     secured.root.create_rules(&rules[..1]).await?;
     let unknown = ResponseError::UnknownTopicOrPartition.code();
     wait::until("an unknown topic", RECOVERY_LIMIT, async || {
@@ -287,8 +287,8 @@ fn expected(of_open: i16, of_secret: i16) -> Vec<(String, i16)> {
 async fn one_fails_alone(secured: &Secured, open_id: Uuid, secret_id: Uuid) -> Result<()> {
     let denied = NO_TOPIC.code();
     let rules = [
-        allow(Operation::Write, ResourceKind::Topic, OPEN),
-        allow(Operation::Read, ResourceKind::Topic, OPEN),
+        allow(Operation::Write, ResourceType::Topic, OPEN),
+        allow(Operation::Read, ResourceType::Topic, OPEN),
         transaction(Operation::Write),
     ];
     secured.root.create_rules(&rules).await?;
@@ -385,7 +385,7 @@ async fn one_fails_alone(secured: &Secured, open_id: Uuid, secret_id: Uuid) -> R
 
 /// A session that has read a topic for a while stops when the right is gone, and goes on with it.
 async fn sessions_hear_of_new_rules(secured: &Secured) -> Result<()> {
-    let read = [allow(Operation::Read, ResourceKind::Topic, OPEN)];
+    let read = [allow(Operation::Read, ResourceType::Topic, OPEN)];
     secured.root.create_rules(&read).await?;
     let mut wire = Wire::connect(secured.open()).await?;
     let id = wait::until("a session", RECOVERY_LIMIT, async || {

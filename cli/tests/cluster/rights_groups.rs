@@ -22,7 +22,7 @@ use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;
 use tidelog_client::{
-    NameFilter, NamePattern, NewTopic, Operation, ResourceKind, Rule, RuleFilter,
+    NameFilter, NamePattern, NewTopic, Operation, ResourceType, Rule, RuleFilter,
 };
 use tidelog_proto_kafka::{StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest};
 use tidelog_tests::read::topic_name;
@@ -61,11 +61,11 @@ fn group_id(group: &'static str) -> GroupId {
 }
 
 fn topic(operation: Operation) -> Rule {
-    allow(operation, ResourceKind::Topic, SECRET)
+    allow(operation, ResourceType::Topic, SECRET)
 }
 
 fn group(operation: Operation) -> Rule {
-    allow(operation, ResourceKind::Group, GROUP)
+    allow(operation, ResourceType::Group, GROUP)
 }
 
 /// Commits an offset of each topic, as somebody who is no member.
@@ -102,7 +102,7 @@ fn offsets() -> Vec<Row> {
     let find_several = FindCoordinatorRequest::default().with_coordinator_keys(vec![text(GROUP)]);
     let of_transaction = find_several.clone().with_key_type(1);
     let found = |r: &FindCoordinatorResponse| r.coordinators[0].error_code;
-    let transaction = allow(Operation::Describe, ResourceKind::TransactionalId, GROUP);
+    let transaction = allow(Operation::Describe, ResourceType::TransactionalId, GROUP);
     let committed = |r: &OffsetCommitResponse| r.topics[0].partitions[0].error_code;
     // An error of the whole group leaves no place for those of topics.
     let fetched = |r: &OffsetFetchResponse| {
@@ -168,8 +168,8 @@ fn offsets() -> Vec<Row> {
 
 /// Of members that there are not, so that nothing comes of what is allowed.
 fn groups() -> Vec<Row> {
-    let read = || allow(Operation::Read, ResourceKind::Group, UNKNOWN);
-    let describe = || allow(Operation::Describe, ResourceKind::Group, UNKNOWN);
+    let read = || allow(Operation::Read, ResourceType::Group, UNKNOWN);
+    let describe = || allow(Operation::Describe, ResourceType::Group, UNKNOWN);
     let join = JoinGroupRequest::default()
         .with_group_id(group_id(UNKNOWN))
         .with_member_id(text("gone"))
@@ -202,7 +202,7 @@ fn groups() -> Vec<Row> {
     };
     let changelog = allow(
         Operation::Describe,
-        ResourceKind::Topic,
+        ResourceType::Topic,
         "unknown-state-changelog",
     );
     let streams_groups = StreamsGroupDescribeRequest {
@@ -222,7 +222,7 @@ fn groups() -> Vec<Row> {
         }),
         Row::new(
             (delete, 2),
-            allow(Operation::Delete, ResourceKind::Group, UNKNOWN),
+            allow(Operation::Delete, ResourceType::Group, UNKNOWN),
             NO_GROUP,
             |r| r.results[0].error_code,
         ),
@@ -268,7 +268,7 @@ fn groups() -> Vec<Row> {
         .having([read()]),
         Row::new(
             (forget, 0),
-            allow(Operation::Delete, ResourceKind::Group, UNKNOWN),
+            allow(Operation::Delete, ResourceType::Group, UNKNOWN),
             NO_GROUP,
             |r| r.error_code,
         ),
@@ -367,7 +367,7 @@ async fn what_is_forbidden_is_refused_alone_or_left_out(secured: &Secured) -> Re
     let denied = NO_TOPIC.code();
     let rules = [
         group(Operation::Read),
-        allow(Operation::Read, ResourceKind::Topic, OPEN),
+        allow(Operation::Read, ResourceType::Topic, OPEN),
         topic(Operation::Read),
     ];
     secured.root.create_rules(&rules).await?;
@@ -413,7 +413,7 @@ async fn what_is_forbidden_is_refused_alone_or_left_out(secured: &Secured) -> Re
 /// Who may describe a group and not all that it reads sees nothing of it.
 async fn a_group_is_described_to_who_knows_its_topics(secured: &Secured) -> Result<()> {
     let rules = [
-        allow(Operation::Read, ResourceKind::Group, "members"),
+        allow(Operation::Read, ResourceType::Group, "members"),
         topic(Operation::Describe),
     ];
     secured.root.create_rules(&rules).await?;
@@ -454,10 +454,10 @@ async fn a_group_is_described_to_who_knows_its_topics(secured: &Secured) -> Resu
 async fn topics_of_applications_take_their_right(secured: &Secured) -> Result<()> {
     let changelog = "app-state-changelog";
     let rules = [
-        allow(Operation::Read, ResourceKind::Group, "app"),
+        allow(Operation::Read, ResourceType::Group, "app"),
         topic(Operation::Describe),
-        allow(Operation::Describe, ResourceKind::Topic, changelog),
-        allow(Operation::Create, ResourceKind::Topic, changelog),
+        allow(Operation::Describe, ResourceType::Topic, changelog),
+        allow(Operation::Create, ResourceType::Topic, changelog),
     ];
     secured.root.create_rules(&rules[..3]).await?;
     let join = application("app", "m", SECRET);
@@ -511,7 +511,7 @@ async fn filters_find_rules(secured: &Secured) -> Result<()> {
             0 => NamePattern::Literal(format!("many-{n}")),
             _ => NamePattern::Prefixed(format!("many-{n}-")),
         };
-        Rule::allow("ann", Operation::Read, ResourceKind::Topic, names)
+        Rule::allow("ann", Operation::Read, ResourceType::Topic, names)
     });
     let many: Vec<Rule> = many.collect();
     secured.root.create_rules(&many).await?;
@@ -540,7 +540,7 @@ async fn filters_find_rules(secured: &Secured) -> Result<()> {
     let nobody = Rule::allow(
         "ann",
         Operation::Read,
-        ResourceKind::Topic,
+        ResourceType::Topic,
         NamePattern::Literal(String::new()),
     );
     let refused = secured.root.create_rules(&[nobody]).await;

@@ -10,7 +10,7 @@ use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::Request;
 use tidelog_client::{
-    Admin, ClientConfig, NamePattern, Operation, ResourceKind, Rule, RuleFilter, TlsConfig,
+    Admin, ClientConfig, NamePattern, Operation, ResourceType, Rule, RuleFilter, TlsConfig,
 };
 use tidelog_test_certificates::Authority;
 use tidelog_tests::broker::Broker;
@@ -31,7 +31,7 @@ const DENIALS: [ResponseError; 5] = [
 ];
 
 /// That the ordinary user may do this to what has that name.
-pub(super) fn allow(operation: Operation, kind: ResourceKind, name: &str) -> Rule {
+pub(super) fn allow(operation: Operation, kind: ResourceType, name: &str) -> Rule {
     Rule::allow(ORDINARY, operation, kind, NamePattern::Literal(name.into()))
 }
 

@@ -1,7 +1,7 @@
 //! What to do about a right that is missing.
 
 use std::sync::OnceLock;
-use tidelog_client::{Error, ErrorCode, Operation, ResourceKind};
+use tidelog_client::{Error, ErrorCode, Operation, ResourceType};
 use tidelog_ops::acl::words::{command, kind_called, operation_called, operations, user};
 
 /// As whom this process logs in, where it knows that.
@@ -47,19 +47,19 @@ const ASKED: &[(&str, Operation)] = &[
     ("fetch", Operation::Read),
 ];
 
-fn kind_of(code: ErrorCode) -> Option<ResourceKind> {
+fn kind_of(code: ErrorCode) -> Option<ResourceType> {
     Some(match code {
-        ErrorCode::TOPIC_AUTHORIZATION_FAILED => ResourceKind::Topic,
-        ErrorCode::GROUP_AUTHORIZATION_FAILED => ResourceKind::Group,
-        ErrorCode::CLUSTER_AUTHORIZATION_FAILED => ResourceKind::Cluster,
-        ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED => ResourceKind::TransactionalId,
-        ErrorCode::DELEGATION_TOKEN_AUTHORIZATION_FAILED => ResourceKind::DelegationToken,
+        ErrorCode::TOPIC_AUTHORIZATION_FAILED => ResourceType::Topic,
+        ErrorCode::GROUP_AUTHORIZATION_FAILED => ResourceType::Group,
+        ErrorCode::CLUSTER_AUTHORIZATION_FAILED => ResourceType::Cluster,
+        ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED => ResourceType::TransactionalId,
+        ErrorCode::DELEGATION_TOKEN_AUTHORIZATION_FAILED => ResourceType::DelegationToken,
         _ => return None,
     })
 }
 
 /// What a broker of Tidelog says: `User:ann may not Write Topic orders.`
-fn told(message: &str) -> Option<(&str, Operation, ResourceKind, &str)> {
+fn told(message: &str) -> Option<(&str, Operation, ResourceType, &str)> {
     let (principal, right) = message.rsplit_once(" may not ")?;
     let mut words = right.splitn(3, ' ');
     let (operation, kind) = (words.next()?, words.next()?);
@@ -98,7 +98,7 @@ pub fn remedy(error: &Error) -> Option<String> {
     let kind = kind_of(*code)?;
     let purpose = PURPOSE.get().copied();
     let with_purpose = |operation, kind| match purpose {
-        Some(purpose) if (operation, kind) == (Operation::Describe, ResourceKind::Topic) => purpose,
+        Some(purpose) if (operation, kind) == (Operation::Describe, ResourceType::Topic) => purpose,
         _ => operation,
     };
     let given = match message.as_deref().and_then(told) {
@@ -108,17 +108,17 @@ pub fn remedy(error: &Error) -> Option<String> {
         None => {
             let me = SELF.get().map_or("NAME", |name| name);
             let name = match kind {
-                ResourceKind::Topic => "TOPIC",
-                ResourceKind::Group => "GROUP",
+                ResourceType::Topic => "TOPIC",
+                ResourceType::Group => "GROUP",
                 _ => "ID",
             };
             let asked = ASKED
                 .iter()
                 .find(|(beginning, _)| what.starts_with(beginning));
             let usual = match kind {
-                ResourceKind::Cluster => Operation::Alter,
-                ResourceKind::TransactionalId => Operation::Write,
-                ResourceKind::DelegationToken => Operation::Describe,
+                ResourceType::Cluster => Operation::Alter,
+                ResourceType::TransactionalId => Operation::Write,
+                ResourceType::DelegationToken => Operation::Describe,
                 _ => Operation::Read,
             };
             let asked = asked.map(|(_, operation)| *operation);
@@ -126,7 +126,7 @@ pub fn remedy(error: &Error) -> Option<String> {
             match asked.unwrap_or(usual) {
                 // Who may write to any topic may be such a producer.
                 Operation::IdempotentWrite => {
-                    command(me, Operation::Write, ResourceKind::Topic, "TOPIC")
+                    command(me, Operation::Write, ResourceType::Topic, "TOPIC")
                 }
                 operation => {
                     let operation = with_purpose(operation, kind);

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, bail};
 use clap::Args;
-use tidelog_client::{NamePattern, Operation, ResourceKind};
+use tidelog_client::{NamePattern, Operation, ResourceType};
 use tidelog_ops::acl::words::{OPERATIONS, operations, option, pattern, thing, word};
 
 /// What rights are about.
@@ -95,18 +95,18 @@ pub(super) struct Sets {
 }
 
 /// A thing that rights are about.
-pub(super) type Thing = (ResourceKind, NamePattern);
+pub(super) type Thing = (ResourceType, NamePattern);
 
 impl Things {
     /// # Errors
     /// When a name stands for nothing.
     pub(super) fn all(&self) -> Result<Vec<Thing>> {
         let named = [
-            (ResourceKind::Topic, &self.topic),
-            (ResourceKind::Group, &self.group),
-            (ResourceKind::TransactionalId, &self.transactional_id),
-            (ResourceKind::DelegationToken, &self.token),
-            (ResourceKind::User, &self.of_user),
+            (ResourceType::Topic, &self.topic),
+            (ResourceType::Group, &self.group),
+            (ResourceType::TransactionalId, &self.transactional_id),
+            (ResourceType::DelegationToken, &self.token),
+            (ResourceType::User, &self.of_user),
         ];
         let mut things = Vec::new();
         for (kind, names) in named {
@@ -116,12 +116,12 @@ impl Things {
         }
         if self.cluster {
             let name = NamePattern::Literal("kafka-cluster".to_owned());
-            things.push((ResourceKind::Cluster, name));
+            things.push((ResourceType::Cluster, name));
         }
         Ok(things)
     }
 
-    fn pattern(&self, kind: ResourceKind, name: &str) -> Result<NamePattern> {
+    fn pattern(&self, kind: ResourceType, name: &str) -> Result<NamePattern> {
         let word = word(kind);
         if name.is_empty() {
             bail!("a {word} has a name; '*' stands for all");
@@ -167,19 +167,19 @@ impl Sets {
     }
 
     /// What they need of each kind of thing.
-    fn of(&self, kind: ResourceKind) -> Vec<Operation> {
+    fn of(&self, kind: ResourceType) -> Vec<Operation> {
         let (produces, transacts) = (self.producer || self.transactional, self.transactional);
         let needed = match kind {
-            ResourceKind::Topic => [
+            ResourceType::Topic => [
                 self.consumer.then_some(Operation::Read),
                 produces.then_some(Operation::Write),
                 produces.then_some(Operation::Create),
             ],
-            ResourceKind::Group => {
+            ResourceType::Group => {
                 let reads = self.consumer || transacts;
                 [reads.then_some(Operation::Read), None, None]
             }
-            ResourceKind::TransactionalId => [transacts.then_some(Operation::Write), None, None],
+            ResourceType::TransactionalId => [transacts.then_some(Operation::Write), None, None],
             _ => [None; 3],
         };
         needed.into_iter().flatten().collect()
@@ -193,31 +193,31 @@ impl Sets {
             (
                 self.producer,
                 "--producer",
-                ResourceKind::Topic,
+                ResourceType::Topic,
                 "--topic NAME",
             ),
             (
                 self.consumer,
                 "--consumer",
-                ResourceKind::Topic,
+                ResourceType::Topic,
                 "--topic NAME",
             ),
             (
                 self.consumer,
                 "--consumer",
-                ResourceKind::Group,
+                ResourceType::Group,
                 "--group ID",
             ),
             (
                 self.transactional,
                 "--transactional",
-                ResourceKind::Topic,
+                ResourceType::Topic,
                 "--topic NAME",
             ),
             (
                 self.transactional,
                 "--transactional",
-                ResourceKind::TransactionalId,
+                ResourceType::TransactionalId,
                 "--transactional-id ID",
             ),
         ];

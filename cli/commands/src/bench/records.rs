@@ -35,7 +35,12 @@ pub struct Records {
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     rate: Option<u64>,
     /// How batches are compressed
-    #[arg(long, default_value = "none", value_name = "none|gzip|snappy|lz4|zstd")]
+    #[arg(
+        long,
+        short = 'z',
+        default_value = "none",
+        value_name = "none|gzip|snappy|lz4|zstd"
+    )]
     compression: Compression,
     /// Milliseconds a batch waits for more records
     #[arg(long, default_value = "5", value_name = "MS", value_parser = amounts::milliseconds)]

@@ -11,10 +11,10 @@ pub struct LoadTopic {
     #[arg(long)]
     topic: Option<String>,
     /// Of the topic that is made
-    #[arg(long, default_value = "6", value_parser = clap::value_parser!(i32).range(1..))]
+    #[arg(long, short, default_value = "6", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: i32,
     /// Of the topic that is made; as the cluster is set to when left out
-    #[arg(long)]
+    #[arg(long, short, alias = "replicas")]
     replication_factor: Option<i16>,
 }
 

@@ -25,7 +25,7 @@ pub enum Feature {
         #[arg(long)]
         downgrade: bool,
         /// Only check whether it could be done
-        #[arg(long)]
+        #[arg(long, alias = "validate-only")]
         dry_run: bool,
     },
 }

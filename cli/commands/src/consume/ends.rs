@@ -1,6 +1,5 @@
 //! Where reading begins and ends in each partition.
 
-use crate::date_time::now_ms;
 use crate::places::position::Position;
 use anyhow::Result;
 use std::future::pending;
@@ -8,6 +7,7 @@ use std::time::Duration;
 use tidelog_client::{Consumer, StartPosition, TopicPartition};
 pub use tidelog_ops::Offsets;
 pub use tidelog_ops::position::find;
+use tidelog_values::clock::now_ms;
 
 /// How far to read, and how far it has come.
 #[derive(Debug, Default)]

@@ -46,6 +46,9 @@ pub struct ResetOffsets {
     /// Change the offsets, not only show what would be changed
     #[arg(long)]
     execute: bool,
+    /// Only show the plan; this is the default
+    #[arg(long = "dry-run", alias = "validate-only", conflicts_with = "execute")]
+    _dry_run: bool,
 }
 
 impl ResetOffsets {

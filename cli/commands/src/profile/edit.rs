@@ -4,156 +4,107 @@
 use super::login::{Pem, Secret};
 use super::{Profile, Profiles};
 use anyhow::{Result, bail};
-use serde::Deserialize;
-use std::ops::Range;
-use toml::{Spanned, Table, Value};
+use toml::Value;
+use toml_edit::{Decor, DocumentMut, Item, RawString, Table};
 
-/// `text` with one more profile at its end.
+/// Returns `text` with a profile appended.
 ///
 /// # Errors
-/// When the file is written in a way that leaves no room for it.
+/// Fails if `profiles` is an inline table, which no section can extend.
 pub fn add(text: &str, name: &str, profile: &Profile) -> Result<String> {
-    let mut expected = Profiles::parse(text)?;
-    expected.profiles.insert(name.to_owned(), profile.clone());
-    let mut edited = text.to_owned();
-    if !text.is_empty() {
-        edited.push_str(if text.ends_with('\n') { "\n" } else { "\n\n" });
+    let separator = match text.chars().last() {
+        None => "",
+        Some('\n') => "\n",
+        Some(_) => "\n\n",
+    };
+    let edited = format!("{text}{separator}{}", written(name, profile));
+    if Profiles::parse(&edited).is_err() {
+        bail!("cannot add a section [profiles.{name}] to this file; edit it by hand");
     }
-    edited.push_str(&written(name, profile));
-    checked(edited, &expected)
+    Ok(edited)
 }
 
-/// `text` with `name` as the default profile.
+/// Returns `text` with `name` as the default profile.
 ///
 /// # Errors
-/// When the file is written in a way that cannot be changed here.
+/// Fails if `text` is not valid TOML.
 pub fn set_default(text: &str, name: &str) -> Result<String> {
-    let mut expected = Profiles::parse(text)?;
-    expected.default = Some(name.to_owned());
-    let mut edited = text.to_owned();
-    match default_value(text)? {
-        Some(place) => edited.replace_range(place, &quoted(name)),
-        None => {
-            let at = end_of_heading(text);
-            edited.insert_str(at, &format!("default = {}\n\n", quoted(name)));
-        }
+    let mut document: DocumentMut = text.parse()?;
+    if let Some(value) = document.get_mut("default").and_then(Item::as_value_mut) {
+        let decor = value.decor().clone();
+        *value = name.into();
+        *value.decor_mut() = decor;
+        return Ok(with_line_endings_of(text, document.to_string()));
     }
-    checked(edited, &expected)
+    let is_comment = |line: &&str| line.trim().is_empty() || line.trim().starts_with('#');
+    let comments: String = text.split_inclusive('\n').take_while(is_comment).collect();
+    let (heading, rest) = text.split_at(detached(&comments).len());
+    let edited = format!("{heading}default = {}\n\n{rest}", quoted(name));
+    Ok(with_line_endings_of(text, edited))
 }
 
-/// `text` without that profile, the comment right above it, and the word that it is the default.
+/// Returns `text` without the profile and the comment directly above it. If the profile was the
+/// default, there is no default afterwards.
 ///
 /// # Errors
-/// When the file is written in a way that cannot be changed here.
+/// Fails if `text` is not valid TOML.
 pub fn remove(text: &str, name: &str) -> Result<String> {
-    let mut expected = Profiles::parse(text)?;
-    expected.profiles.remove(name);
-    let mut edited = String::with_capacity(text.len());
-    for section in sections(text) {
-        let header = section
-            .lines()
-            .find(|line| !line.trim_start().starts_with('#'));
-        let is_removed = header.is_some_and(|line| is_of(line, name));
-        edited.push_str(if is_removed {
-            end_comment(section)
-        } else {
-            section
-        });
+    let mut document: DocumentMut = text.parse()?;
+    let mut heading = String::new();
+    if document.get("default").and_then(Item::as_str) == Some(name)
+        && let Some((key, _)) = document.remove_entry("default")
+    {
+        heading = prefix(key.leaf_decor()).to_owned();
     }
-    if expected.default.as_deref() == Some(name) {
-        expected.default = None;
-        if let Some(place) = default_value(&edited)? {
-            let start = edited[..place.start].rfind('\n').map_or(0, |end| end + 1);
-            let end = edited[place.end..].find('\n');
-            let end = end.map_or(edited.len(), |end| place.end + end + 1);
-            edited.replace_range(start..end, "");
-        }
-    }
-    checked(edited, &expected)
-}
-
-/// TOML has many ways to write a table, and here only the usual one is edited. Whatever else would
-/// come of it is not taken.
-fn checked(edited: String, expected: &Profiles) -> Result<String> {
-    if Profiles::parse(&edited).is_ok_and(|profiles| profiles == *expected) {
-        return Ok(edited);
-    }
-    bail!(
-        "it is written in a way that this command cannot change; edit it by hand, with a section \
-         [profiles.NAME] for each profile"
-    );
-}
-
-/// Where the value of `default` stands.
-fn default_value(text: &str) -> Result<Option<Range<usize>>> {
-    #[derive(Deserialize)]
-    struct Head {
-        default: Option<Spanned<String>>,
-    }
-    let head: Head = toml::from_str(text)?;
-    Ok(head.default.map(|value| value.span()))
-}
-
-/// Behind the comment that begins the file and is about all of it, so has a blank line behind it.
-fn end_of_heading(text: &str) -> usize {
-    let mut at = 0;
-    for line in text.split_inclusive('\n') {
-        at += line.len();
-        match line.trim() {
-            "" => return at,
-            line if line.starts_with('#') => {}
-            _ => return 0,
-        }
-    }
-    0
-}
-
-/// The file in pieces: what is before the first table, and each table with the comment right above.
-fn sections(text: &str) -> Vec<&str> {
-    let mut starts = vec![0];
-    // Where the lines of a comment begin that may belong to what follows.
-    let mut comment = None;
-    let mut at = 0;
-    for line in text.split_inclusive('\n') {
-        if line.trim_start().starts_with('#') {
-            comment.get_or_insert(at);
-        } else {
-            if header(line).is_some() {
-                starts.push(comment.unwrap_or(at));
+    if let Some(profiles) = document
+        .get_mut("profiles")
+        .and_then(Item::as_table_like_mut)
+        && let Some(Item::Table(removed)) = profiles.remove(name)
+    {
+        // A comment that a blank line separates from the profile is about something else.
+        let kept = detached(prefix(removed.decor()));
+        let tables = profiles
+            .iter_mut()
+            .filter_map(|(_, item)| item.as_table_mut());
+        let later = tables.filter(|table| table.position() > removed.position());
+        match later.min_by_key(|table| table.position()) {
+            _ if kept.trim().is_empty() => {}
+            Some(next) => prepend(kept, next),
+            None => {
+                let trailing = document.trailing().as_str().unwrap_or_default();
+                document.set_trailing(format!("{kept}{trailing}"));
             }
-            comment = None;
         }
-        at += line.len();
     }
-    starts.push(text.len());
-    let ends = starts.windows(2);
-    ends.map(|ends| &text[ends[0]..ends[1]]).collect()
+    Ok(with_line_endings_of(text, format!("{heading}{document}")))
 }
 
-/// The comment at the end of a section, if a blank line parts it from what the section says.
-fn end_comment(section: &str) -> &str {
-    let (mut at, mut start) = (section.len(), section.len());
-    for line in section.split_inclusive('\n').rev() {
-        if line.trim().is_empty() {
-            start = at;
-        } else if !line.trim_start().starts_with('#') {
-            break;
-        }
-        at -= line.len();
+/// The comments and blank lines before a key or a table.
+fn prefix(decor: &Decor) -> &str {
+    decor
+        .prefix()
+        .and_then(RawString::as_str)
+        .unwrap_or_default()
+}
+
+fn prepend(comments: &str, table: &mut Table) {
+    let joined = format!("{comments}{}", prefix(table.decor()).trim_start());
+    table.decor_mut().set_prefix(joined);
+}
+
+/// The lines of `comments` up to the last blank one.
+fn detached(comments: &str) -> &str {
+    let lines = comments.split_inclusive('\n').rev();
+    let attached = lines.take_while(|line| !line.trim().is_empty());
+    &comments[..comments.len() - attached.map(str::len).sum::<usize>()]
+}
+
+/// `toml_edit` writes LF only.
+fn with_line_endings_of(original: &str, edited: String) -> String {
+    match original.contains("\r\n") {
+        true => edited.replace("\r\n", "\n").replace('\n', "\r\n"),
+        false => edited,
     }
-    &section[start..]
-}
-
-/// What a line such as `[profiles.prod]` opens, as tables without content.
-fn header(line: &str) -> Option<Table> {
-    let line = line.trim();
-    line.starts_with('[').then(|| line.parse().ok()).flatten()
-}
-
-fn is_of(line: &str, name: &str) -> bool {
-    let table = header(line);
-    let profiles = table.as_ref().and_then(|table| table.get("profiles"));
-    profiles.is_some_and(|profiles| profiles.get(name).is_some())
 }
 
 /// As a string of TOML.
@@ -276,6 +227,16 @@ password = \"secret\"
     }
 
     #[test]
+    fn detached_comments_and_line_endings_survive_a_removal() {
+        let text = "# Mine\r\n\r\n# First\r\n[profiles.a]\r\n\r\n[profiles.b]\r\n";
+        assert_eq!(remove(text, "a").unwrap(), "# Mine\r\n\r\n[profiles.b]\r\n");
+        assert_eq!(
+            remove("# Mine\n\n[profiles.a]\n", "a").unwrap(),
+            "# Mine\n\n"
+        );
+    }
+
+    #[test]
     fn a_default_comes_behind_the_heading() {
         let used = set_default("# Mine\n\n[profiles.a]\n", "a").unwrap();
         assert_eq!(used, "# Mine\n\ndefault = \"a\"\n\n[profiles.a]\n");
@@ -307,14 +268,14 @@ password = \"secret\"
     }
 
     #[test]
-    fn a_file_that_is_written_otherwise_is_left_alone() {
+    fn inline_tables_and_dotted_keys_are_edited_too() {
         for text in [
             "profiles = { a = { bootstrap = \"x:1\" } }",
             "profiles.a.bootstrap = \"x:1\"",
             "[profiles]\na = { bootstrap = \"x:1\" }",
         ] {
-            let said = remove(text, "a").unwrap_err().to_string();
-            assert!(said.contains("edit it by hand"), "{text}: {said}");
+            let without = remove(text, "a").unwrap();
+            assert!(Profiles::parse(&without).unwrap().profiles.is_empty());
         }
         add(
             "profiles = { a = { bootstrap = \"x:1\" } }",

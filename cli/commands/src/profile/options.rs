@@ -17,8 +17,8 @@ pub struct LoginOptions {
     #[arg(long, global = true, help_heading = LOGINS)]
     tls: bool,
     /// Encrypt connections; the authorities that may sign the brokers' certificates, in PEM
-    #[arg(long, global = true, value_name = "FILE", help_heading = LOGINS)]
-    tls_authorities: Option<PathBuf>,
+    #[arg(long, alias = "tls-authorities", global = true, value_name = "FILE", help_heading = LOGINS)]
+    tls_ca: Option<PathBuf>,
     /// A certificate to show to brokers that ask for one, in PEM
     #[arg(long, global = true, value_name = "FILE", help_heading = LOGINS)]
     tls_certificate: Option<PathBuf>,
@@ -108,14 +108,12 @@ impl LoginOptions {
     }
 
     fn encrypts(&self) -> bool {
-        let files = [&self.tls_authorities, &self.tls_certificate, &self.tls_key];
+        let files = [&self.tls_ca, &self.tls_certificate, &self.tls_key];
         self.tls || self.tls_any_host || files.iter().any(|file| file.is_some())
     }
 
     fn set_tls(&self, tls: &mut Tls) -> Result<()> {
-        set(&mut tls.authorities, &self.tls_authorities, |path| {
-            pem(path)
-        })?;
+        set(&mut tls.authorities, &self.tls_ca, |path| pem(path))?;
         if self.tls_certificate.is_some() {
             tls.key = None;
         }
@@ -181,7 +179,7 @@ impl LoginOptions {
         let (word, file) = (|| Some(value.to_owned()), || Some(PathBuf::from(value)));
         match option {
             "command_config" => self.command_config = file(),
-            "tls_authorities" => self.tls_authorities = file(),
+            "tls_ca" => self.tls_ca = file(),
             "tls_certificate" => self.tls_certificate = file(),
             "tls_key" => self.tls_key = file(),
             "sasl_mechanism" => {

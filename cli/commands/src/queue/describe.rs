@@ -2,7 +2,6 @@
 
 use super::status::{self, or_dash, span};
 use crate::color::plain;
-use crate::date_time::now_ms;
 use crate::output::Table;
 use anyhow::{Result, bail};
 use serde_json::{Value, json};
@@ -10,6 +9,7 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use tidelog_client::{Admin, GroupDescription, QueueRecords, ShareGroupProgress, TopicPartition};
 use tidelog_ops::queue::Known;
+use tidelog_values::clock::now_ms;
 
 /// Shows the queue; `all` also each record that was handed out, as far as the brokers tell.
 ///
@@ -175,9 +175,11 @@ fn as_json(known: &Known) -> Value {
     json!({
         "queue": description.group_id, "state": description.state, "depth": known.depth(),
         "in_flight": known.sum(|queue| queue.in_flight.into()),
+        "released": known.sum(|queue| queue.tried.into()),
         "given_back": known.sum(|queue| queue.tried.into()),
         "acknowledged": known.sum(|queue| queue.acknowledged),
         "rejected": known.sum(|queue| queue.rejected),
+        "delivery_limit_reached": known.sum(|queue| queue.exhausted),
         "tried_in_vain": known.sum(|queue| queue.exhausted),
         "dead_letters": known.sum(|queue| queue.dead_letters),
         "lost": known.sum(|queue| queue.lost), "oldest_ms": known.oldest_ms(),
@@ -193,6 +195,7 @@ fn partition_as_json(place: &TopicPartition, progress: &ShareGroupProgress) -> V
         .map(|records| {
             json!({
                 "first": records.first_offset, "last": records.last_offset,
+                "delivery_count": records.deliveries,
                 "tries": records.deliveries, "member": records.member_id,
                 "until_ms": records.until_ms,
             })
@@ -200,12 +203,15 @@ fn partition_as_json(place: &TopicPartition, progress: &ShareGroupProgress) -> V
     json!({
         "topic": &*place.topic, "partition": place.partition, "start": progress.start,
         "depth": progress.lag, "in_flight": queue.map(|queue| queue.in_flight),
+        "released": queue.map(|queue| queue.tried),
         "given_back": queue.map(|queue| queue.tried),
         "acknowledged": queue.map(|queue| queue.acknowledged),
         "rejected": queue.map(|queue| queue.rejected),
+        "delivery_limit_reached": queue.map(|queue| queue.exhausted),
         "tried_in_vain": queue.map(|queue| queue.exhausted),
         "dead_letters": queue.map(|queue| queue.dead_letters),
         "lost": queue.map(|queue| queue.lost), "dead_letters_due": queue.map(|queue| queue.dead),
+        "dead_letter_error": queue.and_then(|queue| queue.trouble.as_deref()),
         "trouble": queue.and_then(|queue| queue.trouble.as_deref()),
         "oldest_ms": queue.and_then(|queue| queue.oldest_ms),
         "records": records.collect::<Vec<_>>(),

@@ -2,7 +2,6 @@
 
 use super::status::{or_dash, span};
 use crate::color::plain;
-use crate::date_time::now_ms;
 use crate::group::fail_if_incomplete;
 use crate::output::Table;
 use anyhow::Result;
@@ -11,6 +10,7 @@ use std::io::Write;
 use tidelog_client::Admin;
 use tidelog_ops::queue::known;
 use tidelog_ops::{SHARE, listing};
+use tidelog_values::clock::now_ms;
 
 /// # Errors
 /// When a queue cannot be asked; the others are shown nevertheless.

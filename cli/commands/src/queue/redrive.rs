@@ -16,16 +16,19 @@ use tidelog_ops::queue::{LETTERS, letters_topic};
 #[derive(Debug, Args)]
 pub struct Redrive {
     /// The queue whose dead letters come back; without it those of --letters of all queues
-    #[arg(required_unless_present = "letters")]
+    #[arg(required_unless_present = "dead_letter_topic")]
     group: Option<String>,
     /// The topic that has the letters, if it is not the one that the queue is set to
-    #[arg(long, value_name = "TOPIC")]
-    letters: Option<String>,
+    #[arg(long, alias = "letters", value_name = "TOPIC")]
+    dead_letter_topic: Option<String>,
     #[command(flatten)]
     choice: Choice,
     /// Bring them back, not only show how many there are
     #[arg(long)]
     execute: bool,
+    /// Only show the plan; this is the default
+    #[arg(long = "dry-run", alias = "validate-only", conflicts_with = "execute")]
+    _dry_run: bool,
     /// Also redrive dead letters that could harm other records, such as copies into a compacted
     /// topic, which replace newer records with the same key
     #[arg(long)]
@@ -65,10 +68,10 @@ impl Redrive {
 
     async fn topic(&self, admin: &Admin) -> Result<String> {
         let Some(group) = &self.group else {
-            return Ok(self.letters.clone().unwrap_or_default());
+            return Ok(self.dead_letter_topic.clone().unwrap_or_default());
         };
         status::find(admin, group).await?;
-        if let Some(letters) = &self.letters {
+        if let Some(letters) = &self.dead_letter_topic {
             return Ok(letters.clone());
         }
         match letters_topic(admin, group).await? {

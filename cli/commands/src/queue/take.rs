@@ -30,8 +30,8 @@ pub struct Take {
     #[arg(value_parser = clap::value_parser!(u64).range(1..))]
     max_records: u64,
     /// Give them back at the end, to be handed out again; that counts as a try of each
-    #[arg(long, conflicts_with = "reject")]
-    give_back: bool,
+    #[arg(long, alias = "give-back", conflicts_with = "reject")]
+    release: bool,
     /// Give them up, so that nobody gets them any more; they become dead letters if the queue keeps
     /// those
     #[arg(long)]
@@ -133,7 +133,7 @@ impl Take {
             silent = Duration::ZERO;
             printer.print(job.record())?;
             (count, patience) = (count + 1, NEXT_AFTER);
-            if self.give_back {
+            if self.release {
                 kept.push(job);
                 continue;
             }

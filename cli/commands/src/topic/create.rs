@@ -25,14 +25,14 @@ pub struct Create {
     #[arg(value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
     /// A setting; may be given several times. Times and sizes may have units: 7d, 1h30m, 10MB, 1GiB
-    #[arg(long, short, value_name = "NAME=VALUE", value_parser = assignment)]
+    #[arg(long, short, alias = "set", value_name = "NAME=VALUE", value_parser = assignment)]
     config: Vec<Assignment>,
     /// Leave a topic of that name as it is, and succeed
     #[arg(long)]
     if_not_exists: bool,
     /// Only check whether it could be created
-    #[arg(long)]
-    validate_only: bool,
+    #[arg(long, alias = "validate-only")]
+    dry_run: bool,
 }
 
 impl Create {
@@ -43,7 +43,7 @@ impl Create {
             let (some, rest) = names.split_at(for_one_request(names));
             names = rest;
             let topics: Vec<NewTopic> = some.iter().map(|name| self.topic(name)).collect();
-            for (name, created) in admin.create_topics(&topics, self.validate_only).await? {
+            for (name, created) in admin.create_topics(&topics, self.dry_run).await? {
                 failed.extend(self.tell(&name, created, admin, json).await.err());
             }
         }
@@ -86,14 +86,14 @@ impl Create {
             }
             created => created?,
         }
-        let action = if self.validate_only {
+        let action = if self.dry_run {
             "could create"
         } else {
             "created"
         };
         done(json, name, action)?;
         settings::tell_numbers(&self.config);
-        if !self.validate_only {
+        if !self.dry_run {
             warn_of_replicas(admin, name, &self.config).await;
         }
         Ok(())

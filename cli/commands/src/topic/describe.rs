@@ -19,7 +19,7 @@ pub struct Describe {
     #[arg(required = true, value_name = "NAME")]
     names: Vec<String>,
     /// Also settings that have their default value
-    #[arg(long)]
+    #[arg(long, alias = "all")]
     all_configs: bool,
 }
 

@@ -29,7 +29,7 @@ pub struct Move {
     to: Vec<i32>,
     /// Of the brokers in --to, each partition gets N, beginning one further than the partition
     /// before; needed to change how many replicas there are
-    #[arg(long, value_name = "N", requires = "to", value_parser = clap::value_parser!(u16).range(1..))]
+    #[arg(long = "replication-factor", short = 'r', alias = "replicas", value_name = "N", requires = "to", value_parser = clap::value_parser!(u16).range(1..))]
     replicas: Option<u16>,
     /// Stop moves that are under way: the partitions stay where they were
     #[arg(long, conflicts_with = "to")]

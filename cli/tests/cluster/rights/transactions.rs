@@ -14,7 +14,7 @@ use kafka_protocol::messages::write_txn_markers_request::{
 };
 use kafka_protocol::messages::*;
 use tidelog_client::Operation::{self, Read, Write};
-use tidelog_client::{ResourceKind, Rule};
+use tidelog_client::{ResourceType, Rule};
 use tidelog_tests::read::topic_name;
 use tidelog_tests::wait;
 use tidelog_tests::wire::Wire;
@@ -30,7 +30,7 @@ const GROUP: &str = "g";
 const NO_GROUP: ResponseError = ResponseError::GroupAuthorizationFailed;
 
 fn group(operation: Operation) -> Rule {
-    allow(operation, ResourceKind::Group, GROUP)
+    allow(operation, ResourceType::Group, GROUP)
 }
 
 fn init(id: Option<TransactionalId>) -> InitProducerIdRequest {
@@ -69,7 +69,7 @@ pub(super) fn rows() -> Vec<Row> {
 fn producers() -> Vec<Row> {
     let told = |r: &InitProducerIdResponse| r.error_code;
     let idempotent = allow_to_cluster(Operation::IdempotentWrite);
-    let any_topic = allow(Write, ResourceKind::Topic, "whatever");
+    let any_topic = allow(Write, ResourceType::Topic, "whatever");
     let in_transaction = init(Some(transactional_id()));
     let end = EndTxnRequest::default().with_transactional_id(transactional_id());
     let ended = |r: &EndTxnResponse| r.error_code;

@@ -6,7 +6,7 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use tidelog_client::{
-    Admin, ClientConfig, Error, GroupConfig, NamePattern, Operation, QuotaEntity, ResourceKind,
+    Admin, ClientConfig, Error, GroupConfig, NamePattern, Operation, QuotaEntity, ResourceType,
     Rule, RuleFilter, Sasl, ScramCredential, ScramHash,
 };
 use tidelog_test_certificates::Authority;
@@ -136,9 +136,9 @@ fn client(bootstrap: &str, user: &str, password: &str) -> ClientConfig {
 
 fn acls(user: &str) -> [Rule; 3] {
     [
-        (Operation::Write, ResourceKind::Topic, queue_load::TOPIC),
-        (Operation::Read, ResourceKind::Topic, queue_load::TOPIC),
-        (Operation::Read, ResourceKind::Group, queue_load::GROUP),
+        (Operation::Write, ResourceType::Topic, queue_load::TOPIC),
+        (Operation::Read, ResourceType::Topic, queue_load::TOPIC),
+        (Operation::Read, ResourceType::Group, queue_load::GROUP),
     ]
     .map(|(operation, kind, name)| {
         Rule::allow(user, operation, kind, NamePattern::Literal(name.into()))

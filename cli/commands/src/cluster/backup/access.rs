@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use tidelog_client::{
     Admin, Error, ErrorCode, ExportedCredential, NamePattern, Operation, Quota, QuotaEntity,
-    QuotaName, ResourceKind, Rule, RuleFilter, ScramCredential, ScramHash,
+    QuotaName, ResourceType, Rule, RuleFilter, ScramCredential, ScramHash,
 };
 
 const SCRAM_SHA_256: &str = "SCRAM-SHA-256";
@@ -127,7 +127,7 @@ impl Access {
                 plan.acls = self.acls.iter().map(AclEntry::binding).collect();
                 // An ACL for the cluster may take away the permission to create more.
                 plan.acls
-                    .sort_by_key(|acl| acl.kind == ResourceKind::Cluster);
+                    .sort_by_key(|acl| acl.kind == ResourceType::Cluster);
             }
         }
         Ok(plan)
@@ -314,7 +314,7 @@ impl AclEntry {
         } else {
             NamePattern::Literal(name)
         };
-        let kind = ResourceKind::of(self.resource_type);
+        let kind = ResourceType::of(self.resource_type);
         let mut acl = Rule::allow("", Operation::of(self.operation), kind, names);
         acl.principal = self.principal.clone();
         acl.host = self.host.clone();

@@ -27,7 +27,7 @@ pub struct Restore {
     /// Folder of the backup
     dir: PathBuf,
     /// Only check the backup and whether the cluster could take it
-    #[arg(long)]
+    #[arg(long, alias = "validate-only")]
     dry_run: bool,
     /// The cluster may have topics, though none of those in the backup; users, ACLs, quotas and
     /// the settings of brokers and of existing groups are not changed
@@ -37,7 +37,7 @@ pub struct Restore {
     #[arg(long, value_name = "NAME")]
     topic: Vec<String>,
     /// Replicas of each partition, instead of as many as there were
-    #[arg(long, value_name = "N")]
+    #[arg(long, short, alias = "replicas", value_name = "N")]
     replication_factor: Option<i16>,
     /// Do not restore the offsets and settings of this group; may be given several times
     #[arg(long, value_name = "GROUP")]

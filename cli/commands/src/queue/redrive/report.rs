@@ -28,8 +28,11 @@ pub fn print(report: &Report, letters: &str, executed: bool, json: bool) -> Resu
         let all = counts.total();
         if json {
             let line = json!({
-                "queue": row.queue, "topic": row.topic, "reason": row.reason, "letters": all,
-                "again": again, "copied": copied, "gone": gone, "executed": executed,
+                "queue": row.queue, "topic": row.topic, "reason": row.reason, "dead_letters": all,
+                "letters": all,
+                "redelivered": again,
+                "again": again, "copied": copied, "deleted": gone,
+                "gone": gone, "executed": executed,
             });
             writeln!(out, "{line}")?;
         }
