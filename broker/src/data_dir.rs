@@ -1,4 +1,4 @@
-//! The data folder: whose it is, and that only one broker uses it.
+//! The data directory: its owner, and the lock that keeps other broker processes out.
 
 use crate::metadata::version::{FIRST, NEWEST};
 use rustix::fs::{FlockOperation, flock};
@@ -11,7 +11,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use tidelog_replication::BrokerId;
 use uuid::Uuid;
 
-/// Why a data folder cannot be used.
+/// Why a data directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
     #[error("{}: {source}", path.display())]
@@ -39,10 +39,10 @@ pub enum DataDirError {
     #[error("{}: {reason}", path.display())]
     Unreadable { path: PathBuf, reason: String },
     #[error(
-        "{} holds data of Apache Kafka, which Tidelog does not read. Give this broker a new folder \
-         (data.dir, or log.dirs in a file of Kafka's), and copy the topics from the running \
-         Kafka with MirrorMaker 2 or `tidelog cluster backup`: see \"Coming from Kafka\", \
-         docs/from-kafka.md",
+        "{} contains Apache Kafka data, which Tidelog cannot read. Use a new directory for \
+         this broker (data.dir, or log.dirs in a Kafka properties file), and copy the topics \
+         from the running Kafka cluster with MirrorMaker 2 or `tidelog cluster backup`: see \
+         \"Coming from Kafka\", docs/from-kafka.md",
         .0.display()
     )]
     Kafkas(PathBuf),
@@ -51,7 +51,7 @@ pub enum DataDirError {
 /// Contents of `broker.json`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct Identity {
-    /// The `metadata.version` of what is in the folder.
+    /// The `metadata.version` of the directory's contents.
     format_version: u32,
     broker_id: i32,
     incarnation: Uuid,
@@ -60,17 +60,18 @@ struct Identity {
     cluster_id: String,
 }
 
-/// A locked data folder.
+/// A locked data directory.
 pub struct DataDir {
     path: PathBuf,
     pub incarnation: Uuid,
     identity: Mutex<Identity>,
-    /// Released when the process ends, however it ends.
+    /// Released when the process exits, also after a crash.
     _lock: File,
 }
 
 impl DataDir {
-    /// Locks the folder and checks that it is `broker`'s; makes it when it does not exist.
+    /// Locks the directory and checks that it belongs to `broker`. Creates the directory if it does
+    /// not exist.
     pub fn open(path: &Path, broker: BrokerId) -> Result<DataDir, DataDirError> {
         let io_error = |path: &Path, source| DataDirError::Io {
             path: path.to_owned(),
@@ -106,7 +107,7 @@ impl DataDir {
         &self.path
     }
 
-    /// The cluster this folder belongs to; empty until its broker has joined one.
+    /// The id of the cluster that this directory belongs to. Empty until the broker has joined one.
     pub fn cluster_id(&self) -> String {
         self.identity().cluster_id.clone()
     }
@@ -115,8 +116,8 @@ impl DataDir {
         self.identity.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes durably that what is in the folder is of this `metadata.version` from now on: builds
-    /// that do not know it will not open the folder.
+    /// Durably raises the directory's `metadata.version`. Builds that do not support that version
+    /// will refuse to open it.
     pub fn raise_format(&self, version: u32) -> Result<(), DataDirError> {
         let mut identity = self.identity();
         if version <= identity.format_version {
@@ -126,7 +127,7 @@ impl DataDir {
         write(&self.path, &identity)
     }
 
-    /// Notes the cluster this folder belongs to, or checks that it is still the same.
+    /// Records the cluster that this directory belongs to, or checks that it has not changed.
     pub fn join_cluster(&self, cluster_id: &str) -> Result<(), DataDirError> {
         let mut identity = self.identity();
         if identity.cluster_id == cluster_id {
@@ -144,11 +145,12 @@ impl DataDir {
     }
 }
 
-/// Checks that a folder neither has data of Apache Kafka nor lies among them: Kafka takes every
-/// folder there for a partition, and does not start with one that is none.
+/// Checks that the directory neither contains Apache Kafka data nor lies inside a Kafka log
+/// directory. Kafka treats every subdirectory there as a partition and fails to start if one is
+/// not.
 ///
 /// # Errors
-/// The folder that Kafka has written to.
+/// Names the Kafka log directory.
 pub fn refuse_kafkas(path: &Path) -> Result<(), DataDirError> {
     if path.join("broker.json").exists() {
         return Ok(());
@@ -173,8 +175,9 @@ fn read_or_make(path: &Path, broker: BrokerId) -> Result<Identity, DataDirError>
                 return Err(DataDirError::Unreadable {
                     path: file,
                     reason: format!(
-                        "its format version, the cluster's metadata.version, is {}, and this build knows \
-                         {FIRST} to {NEWEST}: start this broker with the build of the other brokers",
+                        "the format version (the cluster's metadata.version) is {}, but this \
+                         build supports {FIRST} to {NEWEST}: start this broker with the build \
+                         of the other brokers",
                         identity.format_version
                     ),
                 });
@@ -246,8 +249,8 @@ mod tests {
 
     #[test]
     fn a_folder_keeps_its_owner() {
-        let dir = tempfile::tempdir().expect("temporary folder");
-        let first = DataDir::open(dir.path(), BrokerId(1)).expect("new folder");
+        let dir = tempfile::tempdir().expect("temporary directory");
+        let first = DataDir::open(dir.path(), BrokerId(1)).expect("new directory");
         let incarnation = first.incarnation;
         assert!(matches!(
             DataDir::open(dir.path(), BrokerId(1)),
@@ -271,9 +274,9 @@ mod tests {
 
     #[test]
     fn folders_of_kafkas_are_left_alone() {
-        let dir = tempfile::tempdir().expect("temporary folder");
+        let dir = tempfile::tempdir().expect("temporary directory");
         let ours = dir.path().join("ours");
-        drop(DataDir::open(&ours, BrokerId(1)).expect("new folder"));
+        drop(DataDir::open(&ours, BrokerId(1)).expect("new directory"));
         std::fs::write(dir.path().join("meta.properties"), "node.id=1\n").expect("written");
         for path in [dir.path().to_owned(), dir.path().join("new")] {
             let refused = DataDir::open(&path, BrokerId(1)).map(|_| ());
@@ -281,16 +284,16 @@ mod tests {
             assert!(said.contains("MirrorMaker 2"), "{said}");
         }
         let left = std::fs::read_dir(dir.path()).expect("readable").count();
-        assert_eq!(left, 2, "something was written");
-        drop(DataDir::open(&ours, BrokerId(1)).expect("it was there before"));
+        assert_eq!(left, 2, "the Kafka directory was modified");
+        drop(DataDir::open(&ours, BrokerId(1)).expect("an existing data directory still opens"));
     }
 
     #[test]
     fn a_folder_of_a_version_that_is_not_known_is_refused() {
-        let dir = tempfile::tempdir().expect("temporary folder");
-        let folder = DataDir::open(dir.path(), BrokerId(1)).expect("new folder");
+        let dir = tempfile::tempdir().expect("temporary directory");
+        let folder = DataDir::open(dir.path(), BrokerId(1)).expect("new directory");
         folder.raise_format(NEWEST).expect("raised");
-        // It never goes down.
+        // The version never decreases.
         folder.raise_format(FIRST).expect("nothing to do");
         folder.join_cluster("a").expect("first cluster");
         drop(folder);
@@ -303,7 +306,7 @@ mod tests {
         let newer = format!("\"format_version\": {}", NEWEST + 1);
         std::fs::write(&file, text.replace(&noted, &newer)).expect("written");
         let refused = DataDir::open(dir.path(), BrokerId(1)).map(|_| ());
-        let message = refused.expect_err("not known").to_string();
+        let message = refused.expect_err("unsupported version").to_string();
         assert!(
             message.contains("the build of the other brokers"),
             "{message}"

@@ -1,5 +1,4 @@
-//! The cluster from the memory of its brokers: what this one knows of all, and what each says of
-//! itself.
+//! The cluster's state, combined from the local metadata and each broker's own report.
 
 use super::told::{self, NAMED_MAX};
 use crate::blocking::blocking;
@@ -14,7 +13,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tidelog_replication::BrokerId;
 
-/// A broker that takes longer is shown without what it would have said.
+/// A broker that takes longer to respond is shown without its report.
 const CALL_LIMIT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
@@ -22,31 +21,31 @@ pub struct ClusterState {
     pub id: String,
     /// Leader of the metadata group.
     pub controller: Option<BrokerId>,
-    /// Without those that the cluster has made for itself.
+    /// Excludes internal topics.
     pub topics: usize,
     pub partitions: usize,
     pub leaderless: usize,
     pub first_leaderless: Vec<TopicIndex>,
     pub moving: usize,
-    /// All that are registered, by id.
+    /// All registered brokers, ordered by id.
     pub brokers: Vec<BrokerState>,
 }
 
 #[derive(Debug)]
 pub struct BrokerState {
     pub meta: BrokerMeta,
-    /// Why it cannot be spoken to.
+    /// Why the broker is unreachable.
     pub trouble: Option<String>,
     pub in_maintenance: bool,
-    /// It is decommissioned.
+    /// Whether the broker is being decommissioned.
     pub is_leaving: bool,
     pub leads: usize,
     pub replicas: usize,
-    /// `None` when it does not answer, or is of a build that does not know the question.
+    /// `None` if the broker does not respond, or its build does not support the request.
     pub told: Option<ToldFigures>,
 }
 
-/// Looks here, and asks all brokers.
+/// Reads the local metadata and requests a report from every broker.
 pub async fn look(broker: &Broker) -> ClusterState {
     let mut state = blocking(|| known_here(broker));
     let asked = state.brokers.iter().map(|other| async {
@@ -62,7 +61,7 @@ pub async fn look(broker: &Broker) -> ClusterState {
     state
 }
 
-/// Asks this broker or another one.
+/// Requests statistics from this broker or another one.
 async fn ask(broker: &Broker, of: BrokerId, asked: FiguresAsked) -> Option<ToldFigures> {
     let asked = AskFigures { asked: Some(asked) };
     if of == broker.cluster.id {
@@ -73,14 +72,14 @@ async fn ask(broker: &Broker, of: BrokerId, asked: FiguresAsked) -> Option<ToldF
     reply.ok()?.figures
 }
 
-/// What all living brokers answer.
+/// Requests statistics from all live brokers.
 pub async fn ask_all(broker: &Broker, asked: &FiguresAsked) -> Vec<(BrokerId, ToldFigures)> {
     let alive = broker.cluster.node.alive_brokers().into_iter();
     let asked = alive.map(|id| async move { Some((id, ask(broker, id, asked.clone()).await?)) });
     join_all(asked).await.into_iter().flatten().collect()
 }
 
-/// The series that brokers have of one topic or group, by what they show.
+/// Collects the series of one topic or group from all brokers, keyed by series id.
 pub async fn series(broker: &Broker, asked: &FiguresAsked) -> BTreeMap<i32, Vec<ToldSeries>> {
     let mut all: BTreeMap<i32, Vec<ToldSeries>> = BTreeMap::new();
     for (_, told) in ask_all(broker, asked).await {

@@ -1,4 +1,4 @@
-//! How far behind groups are whose offsets this broker keeps.
+//! Computes the lag of the groups that this broker coordinates.
 
 use super::assignments;
 use crate::broker::Broker;
@@ -12,7 +12,7 @@ use std::time::Duration;
 use tidelog_replication::{BrokerId, GroupId};
 
 const CALL_LIMIT: Duration = Duration::from_secs(2);
-/// Partitions whose ends another broker is asked for at a time.
+/// The most partitions whose offsets are requested from another broker at once.
 const ASKED_MAX: usize = 10_000;
 
 /// A group's committed offset in each of its partitions; `None` where it only has the assignment.
@@ -77,7 +77,7 @@ fn lag(positions: &Positions, ranges: &HashMap<GroupId, Range<i64>>) -> i64 {
     each.sum()
 }
 
-/// The offsets of partitions, from their replicas here or else from their leaders.
+/// Returns the offset ranges of partitions, from local replicas or else from their leaders.
 async fn ranges(broker: &Broker, partitions: HashSet<GroupId>) -> HashMap<GroupId, Range<i64>> {
     let node = &broker.cluster.node;
     let mut ranges = HashMap::new();

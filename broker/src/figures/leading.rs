@@ -1,22 +1,22 @@
-//! The last hour of those that matter most, such as the busiest topics, however many there are.
+//! Keeps one hour of history for the top entries of an unbounded set, such as the busiest topics.
 
 use super::ring::Ring;
 use std::collections::HashMap;
 use std::hash::Hash;
 
-/// So many are remembered.
+/// The number of entries kept.
 const KEPT_MAX: usize = 64;
-/// Of its weight one that has fallen silent has so much left after a step, and a half after six
-/// minutes: it is not forgotten at once.
+/// The factor by which an idle entry's weight decays per step. The weight halves in six minutes, so
+/// an entry is not evicted as soon as it pauses.
 const LEFT: f32 = 0.98;
 
 struct Kept<const N: usize> {
     rings: [Ring; N],
-    /// The first figure at its best, less what was lost since.
+    /// The decayed peak of the first statistic.
     weight: f32,
 }
 
-/// Some figures of each; by the first of them it is decided who is remembered.
+/// `N` statistics per key. The first one decides which keys are kept.
 pub struct Leading<K, const N: usize>(HashMap<K, Kept<N>>);
 
 impl<K, const N: usize> Default for Leading<K, N> {
@@ -26,7 +26,7 @@ impl<K, const N: usize> Default for Leading<K, N> {
 }
 
 impl<K: Hash + Eq + Clone, const N: usize> Leading<K, N> {
-    /// Notes the figures of a step. Who is not named has none.
+    /// Records the values of one step. Keys that are missing get zeros.
     pub fn push(&mut self, step: i64, now: &HashMap<K, [f32; N]>) {
         for (name, kept) in &mut self.0 {
             let values = now.get(name).copied().unwrap_or([0.0; N]);
@@ -51,7 +51,7 @@ impl<K: Hash + Eq + Clone, const N: usize> Leading<K, N> {
         }
     }
 
-    /// Forgets the one of least weight, unless that is more.
+    /// Evicts the entry with the lowest weight, if that is less than `weight`.
     fn make_room(&mut self, weight: f32) -> bool {
         let kept = self.0.iter();
         let least = kept.min_by(|(_, a), (_, b)| a.weight.total_cmp(&b.weight));
@@ -60,8 +60,8 @@ impl<K: Hash + Eq + Clone, const N: usize> Leading<K, N> {
         least.is_some_and(|name| self.0.remove(&name).is_some())
     }
 
-    /// What each has had in the last minute, where the first figure is not zero, the one with most
-    /// first.
+    /// Returns each entry's means over the last minute, in descending order of the first statistic.
+    /// Omits entries where that is zero.
     pub fn lately(&self) -> Vec<(K, [f32; N])> {
         let now = self.0.iter().map(|(name, kept)| {
             let now = kept.rings.each_ref().map(Ring::lately);
@@ -96,7 +96,7 @@ mod tests {
         let busy = |names: std::ops::Range<u16>| names.map(|n| (n, [f32::from(n)])).collect();
         leading.push(1, &busy(0..1000));
         assert!(leading.get(&936).is_some() && leading.get(&935).is_none());
-        // A silent step of all, then one of less busy ones.
+        // One idle step, then a step with less busy keys.
         leading.push(2, &HashMap::new());
         leading.push(3, &busy(0..500));
         assert!(leading.get(&936).is_some() && leading.get(&499).is_none());
@@ -104,7 +104,7 @@ mod tests {
         assert_eq!((end, values), (3, vec![999.0, 0.0, 0.0]));
         let lately = leading.lately();
         assert_eq!((lately.len(), &lately[0]), (64, &(999, [333.0])));
-        // After an hour they make room.
+        // After an hour the idle keys are evicted.
         (4..364).for_each(|step| leading.push(step, &busy(0..500)));
         assert!(leading.get(&999).is_none() && leading.get(&499).is_some());
         assert_eq!(leading.0.len(), KEPT_MAX);

@@ -1,10 +1,10 @@
-//! What a broker remembers of the last hour, for people who look at it without a system of their own
-//! that collects metrics.
+//! In-memory statistics of the last hour, for operators without a metrics system.
 //!
-//! Every ten seconds [`sample`] looks at what is counted anyway, and at the ends of the logs; [`lag`]
-//! at what groups have committed. A [`ring`] has one figure of an hour. Topics and groups may be
-//! many: only the [`leading`] ones have rings. So all of it takes a few hundred KiB, beside 24 bytes
-//! a replica. [`told`] is what others are told of it, [`cluster`] what all brokers tell together.
+//! Every ten seconds [`sample`] reads the existing counters and the log end offsets, and [`lag`]
+//! reads the groups' committed offsets. A [`ring`] holds one hour of one statistic. Topics and
+//! groups can be numerous, so only the [`top_k`] have rings. In total this takes a few hundred KiB,
+//! plus 24 bytes per replica. [`report`] builds one broker's report, and [`cluster`] combines the
+//! reports of all brokers.
 
 mod assignments;
 pub mod cluster;
@@ -27,40 +27,40 @@ use std::time::Duration;
 use times::Times;
 use uuid::Uuid;
 
-/// What is remembered of a broker as a whole. Others are told the numbers, which never change.
+/// A broker-wide statistic. The numbers are sent to other brokers and must not change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Enumeration)]
 #[repr(i32)]
 pub enum Figure {
-    /// Written to partitions that it leads, a second.
+    /// Records written per second to the partitions that the broker leads.
     RecordsWritten = 0,
     BytesWritten = 1,
-    /// Sent to consumers, a second.
+    /// Records sent to consumers per second.
     RecordsRead = 2,
     BytesRead = 3,
-    /// Answered, a second.
+    /// Requests completed per second.
     Requests = 4,
-    /// Milliseconds from a produce request to its answer.
+    /// Milliseconds from a produce request to its response.
     ProduceP50 = 5,
     ProduceP99 = 6,
-    /// Milliseconds to find records for a consumer, without the wait for new ones.
+    /// Milliseconds to read records for a consumer, excluding the wait for new records.
     FetchP50 = 7,
     FetchP99 = 8,
-    /// Bytes of its replicas.
+    /// Total size of the broker's replicas in bytes.
     Stored = 9,
-    /// Partitions that it leads.
+    /// The number of partitions that the broker leads.
     Led = 10,
-    /// Records that the groups it coordinates have not read.
+    /// Total lag of the groups that the broker coordinates, in records.
     Lag = 11,
 }
 
-/// Figures of one topic or group; see [`ToldSeries::figure`].
+/// Series ids for one topic or group; see [`ToldSeries::figure`].
 const ONLY: i32 = 0;
 const BYTES_OF_TOPIC: i32 = 1;
 
-/// Topics and groups that are told of as those that matter most.
+/// The number of top topics and groups in a report.
 const FIRST: usize = 10;
 
-/// What happens, counted where it does.
+/// Counters updated on the request path.
 #[derive(Debug, Default)]
 pub struct Counts {
     requests: AtomicU64,
@@ -71,7 +71,7 @@ pub struct Counts {
 }
 
 impl Counts {
-    /// An answered request.
+    /// Counts a completed request.
     pub fn request(&self, api: &str, took: Duration) {
         self.requests.fetch_add(1, Ordering::Relaxed);
         if api == "Produce" {
@@ -79,7 +79,7 @@ impl Counts {
         }
     }
 
-    /// Records found for a consumer.
+    /// Counts records read for a consumer.
     pub fn read(&self, (records, bytes): (u64, u64), took: Duration) {
         self.records_read.fetch_add(records, Ordering::Relaxed);
         self.bytes_read.fetch_add(bytes, Ordering::Relaxed);
@@ -87,7 +87,7 @@ impl Counts {
     }
 }
 
-/// The memory of a broker.
+/// The statistics history of one broker.
 pub struct Figures {
     started_ms: i64,
     memory: Mutex<Memory>,
@@ -96,9 +96,9 @@ pub struct Figures {
 #[derive(Default)]
 struct Memory {
     own: HashMap<Figure, Ring>,
-    /// Bytes and records written a second, by the topic's id.
+    /// Bytes and records written per second, by topic id.
     topics: Leading<Uuid, 2>,
-    /// Records that a group has not read.
+    /// The lag of each group, in records.
     groups: Leading<String, 1>,
     /// The depth of queues in the partitions that this broker leads.
     queues: Leading<String, 1>,
@@ -116,7 +116,8 @@ impl Default for Figures {
 }
 
 impl Figures {
-    /// What was written most in the last minute, and who was furthest behind at the last look.
+    /// Returns the busiest topics of the last minute, and the groups with the largest lag at the
+    /// last sample.
     pub fn first(&self, image: &MetadataImage) -> (Vec<ToldTraffic>, Vec<ToldLag>) {
         let (topics, latest) = {
             let memory = self.memory.lock();

@@ -1,18 +1,18 @@
-//! The last hour of one figure.
+//! A ring buffer with the last hour of one statistic.
 
-/// Between two values.
+/// The interval between two values.
 pub const STEP_MS: i64 = 10_000;
-/// Values that are kept: those of an hour.
+/// The number of values kept: one hour.
 pub const LENGTH: usize = 360;
 
-/// A value for each step of the time of day. No number where nobody looked.
+/// One value per step of wall-clock time. Steps without a sample are NaN.
 #[derive(Debug, Clone)]
 pub struct Ring {
-    /// Of the first value that was noted, in steps since 1970.
+    /// The step of the first recorded value, counted from the Unix epoch.
     begin: i64,
-    /// Of the newest value.
+    /// The step of the newest value.
     end: i64,
-    /// The value of a step is at its number modulo the length.
+    /// Indexed by step modulo the length.
     values: Box<[f32]>,
 }
 
@@ -27,7 +27,7 @@ impl Default for Ring {
 }
 
 impl Ring {
-    /// Notes the value of a step. When the clock was set back, what is later than that was never.
+    /// Records the value of a step. If the clock went backwards, later values are discarded.
     pub fn push(&mut self, step: i64, value: f32) {
         let passed = self.end.min(step) + 1..=self.end.max(step);
         for passed in passed.take(LENGTH) {
@@ -41,7 +41,8 @@ impl Ring {
         &mut self.values[place(step)]
     }
 
-    /// The step of the newest value, and all values of the hour up to it, or from the first one on.
+    /// Returns the step of the newest value, and the values of the hour up to it (fewer if
+    /// recording began later).
     pub fn values(&self) -> (i64, Vec<f32>) {
         let begin = self.begin.max(self.end - LENGTH as i64 + 1);
         let steps = begin..=self.end;
@@ -52,7 +53,7 @@ impl Ring {
     }
 }
 
-/// Values that are the present for who looks: those of a minute.
+/// The number of values that count as recent: one minute.
 const LATELY: usize = 6;
 
 impl Ring {
@@ -82,13 +83,13 @@ mod tests {
         (0..20).for_each(|step| ring.push(step, 600.0));
         (20..23).for_each(|step| ring.push(step, 0.0));
         assert_eq!(ring.lately(), 300.0);
-        // A step without a look.
+        // A step without a sample.
         ring.push(24, 0.0);
         assert_eq!(ring.lately(), 120.0);
     }
 
     proptest! {
-        /// As a map that forgets what is older than an hour, and what lies in the future.
+        /// The model is a map that drops values that are older than an hour or in the future.
         #[test]
         fn a_ring_has_the_last_hour(
             moves in prop::collection::vec((prop_oneof![8 => 0..3i64, 1 => -500..1000i64], 0..100u8), 1..500)

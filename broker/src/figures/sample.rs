@@ -1,4 +1,4 @@
-//! One look every ten seconds.
+//! Samples the broker's statistics every ten seconds.
 
 use super::ring::STEP_MS;
 use super::{FIRST, Figure, Memory, lag};
@@ -17,12 +17,12 @@ use tidelog_storage::log::{INDEX_STEP_MAX, PartitionLog};
 use tokio::sync::watch;
 use uuid::Uuid;
 
-/// How often a broker that starts is asked whether its replicas are open.
+/// How often to check at startup whether the replicas are open.
 const OPEN_POLL: Duration = Duration::from_millis(200);
 
-/// Looks until `stop`.
+/// Samples until `stop` is set.
 pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
-    // What is opened later is new.
+    // Replicas opened after this point count as new.
     while broker.cluster.opened_index.load(Ordering::Acquire) == 0 {
         tokio::select! {
             () = tokio::time::sleep(OPEN_POLL) => {}
@@ -40,29 +40,31 @@ pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
     }
 }
 
-/// What was there at the last look.
+/// The previous sample.
 struct Last {
     at: Instant,
     counted: [u64; 3],
-    /// By group, sorted.
+    /// Sorted by Raft group.
     replicas: Vec<Seen>,
 }
 
-/// A replica at one look.
+/// A replica at one sample.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Seen {
     group: u64,
-    /// [`NOT_LED`] where another broker led it.
+    /// [`NOT_LEADER`] if another broker was the leader.
     end: i64,
     bytes: u64,
 }
 
-/// A log that follows another one may be about to catch up: what it gets was not written lately.
+/// A follower may be catching up, so the records that it receives are not necessarily recent
+/// writes.
 const NOT_LED: i64 = -1;
 
 impl Seen {
-    /// Where the log of a partition that is led here was at the last look; `None` where nobody can
-    /// tell. One that was not there is new, unless its records were copied from other replicas.
+    /// Returns the previous sample of a partition that this broker leads, or `None` if it is
+    /// unknown. A replica without a previous sample started empty, unless its records were copied
+    /// from other replicas.
     fn before(self, known: Option<Seen>, is_copy: bool) -> Option<Seen> {
         match known {
             Some(seen) => Some(seen).filter(|seen| seen.end != NOT_LED),
@@ -166,14 +168,14 @@ impl Memory {
     }
 }
 
-/// What was written to a topic since the last look.
+/// The writes to a topic since the previous sample.
 #[derive(Debug, Default)]
 struct Written {
     records: u64,
     bytes: u64,
 }
 
-/// All replicas of this broker at one look.
+/// All replicas of this broker at one sample.
 #[derive(Default)]
 struct Replicas {
     seen: Vec<Seen>,
@@ -228,8 +230,8 @@ impl Replicas {
     }
 }
 
-/// How much the log has grown. Its size tells that to the byte, unless old records were removed
-/// meanwhile; its index does always, but not as well.
+/// Returns how many bytes the log has grown by. The size difference is exact unless old records
+/// were deleted meanwhile. The index always works, but is less precise.
 fn bytes_since(log: &PartitionLog, before: Seen, now: Seen) -> u64 {
     let most = log.bytes_behind(before.end);
     let grown = now.bytes.saturating_sub(before.bytes);

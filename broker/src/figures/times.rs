@@ -1,16 +1,16 @@
-//! How long things took, counted without a lock.
+//! A lock-free latency histogram.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-/// Buckets for each doubling: what is read from them is at most an eighth too long.
+/// Log2 of the buckets per doubling. A percentile is overestimated by at most one eighth.
 const PARTS_LOG2: u32 = 3;
 const PARTS: u64 = 1 << PARTS_LOG2;
-/// Up to four minutes.
+/// Covers up to four minutes.
 const DOUBLINGS: u64 = 25;
 const BUCKETS: usize = ((DOUBLINGS + 1) * PARTS) as usize;
 
-/// Durations since the last look.
+/// The durations recorded since the last sample.
 #[derive(Debug)]
 pub struct Times([AtomicU32; BUCKETS]);
 
@@ -26,7 +26,7 @@ impl Times {
         self.0[bucket(us)].fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Milliseconds that half of them took at most, and 99 % of them. Forgets them.
+    /// Returns the 50th and 99th percentiles in milliseconds, and resets the histogram.
     pub fn take(&self) -> Option<[f32; 2]> {
         let counts = self
             .0
@@ -46,7 +46,8 @@ impl Times {
     }
 }
 
-/// The first ones have a microsecond each; from then on there are as many for each doubling.
+/// The first buckets are one microsecond wide. After those, each doubling has the same number of
+/// buckets.
 fn bucket(us: u64) -> usize {
     if us < PARTS {
         return us as usize;
@@ -57,7 +58,7 @@ fn bucket(us: u64) -> usize {
     (bucket as usize).min(BUCKETS - 1)
 }
 
-/// The longest time in a bucket.
+/// The upper bound of a bucket.
 fn upper_us(bucket: usize) -> u64 {
     let (doublings, part) = (bucket as u64 / PARTS, bucket as u64 % PARTS);
     match doublings {
@@ -77,7 +78,7 @@ mod tests {
         assert_eq!(times.take(), None);
         (0..99).for_each(|_| times.note(Duration::from_micros(5)));
         times.note(Duration::from_secs(3600));
-        let [half, most] = times.take().expect("100 of them");
+        let [half, most] = times.take().expect("100 samples");
         assert_eq!((half, most), (0.005, 0.005));
         assert_eq!(times.take(), None);
     }
@@ -88,7 +89,7 @@ mod tests {
             let times = Times::default();
             all.iter().for_each(|us| times.note(Duration::from_micros(*us)));
             all.sort_unstable();
-            let read = times.take().expect("there are some");
+            let read = times.take().expect("at least one sample");
             for (percent, read) in [50, 99].into_iter().zip(read) {
                 let exact = all[(all.len() * percent).div_ceil(100) - 1] as f32 / 1000.0;
                 prop_assert!(read >= exact * 0.9999 && read <= exact * 1.126, "{read} for {exact}");

@@ -1,4 +1,4 @@
-//! What a broker tells others of its figures.
+//! Builds a broker's statistics report.
 
 use crate::blocking::blocking;
 use crate::broker::Broker;
@@ -10,10 +10,10 @@ use crate::peer_calls::{
 use std::collections::BTreeMap;
 use tidelog_replication::GroupId;
 
-/// Partitions that are named where there are many.
+/// The most partitions that a report lists by name.
 pub const NAMED_MAX: usize = 20;
 
-/// Answers another broker, or this one.
+/// Handles a statistics request from this broker or another one.
 pub fn answer(broker: &Broker, asked: AskFigures) -> ToldFigures {
     match asked.asked {
         Some(FiguresAsked::Broker(())) => of_broker(broker),
@@ -39,7 +39,7 @@ pub fn answer(broker: &Broker, asked: AskFigures) -> ToldFigures {
 
 fn of_broker(broker: &Broker) -> ToldFigures {
     let cluster = &broker.cluster;
-    // Of thousands of partitions it takes a while.
+    // Slow with thousands of partitions.
     let health = blocking(|| Health::of(cluster));
     let partitions = health.partitions;
     let (disk_total_bytes, disk_free_bytes) = cluster.disk_space();

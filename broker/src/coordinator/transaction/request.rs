@@ -1,4 +1,4 @@
-//! What a transaction shard is asked and what it answers.
+//! Requests to a transaction shard, and its responses.
 
 use super::state::{Identity, TopicPartition};
 use kafka_protocol::error::ResponseError;
@@ -10,10 +10,10 @@ pub enum Request {
         id: String,
         timeout_ms: i32,
         expected: Option<Identity>,
-        /// To be used when one is needed.
+        /// An unused producer id, in case the request needs one.
         fresh_producer_id: Option<i64>,
     },
-    /// Adds partitions, or with `verify_only` looks whether they are there.
+    /// Adds partitions to the transaction or, with `verify_only`, checks that they are part of it.
     Add {
         id: String,
         owner: Identity,
@@ -28,9 +28,9 @@ pub enum Request {
         version: i16,
         fresh_producer_id: Option<i64>,
     },
-    /// Waits for transactions whose end is decided. One caller at a time.
+    /// Waits for transactions whose outcome is decided. Only one caller may wait at a time.
     TakeEnded,
-    /// Every partition of this ended transaction has its marker.
+    /// Reports that the marker of this transaction has been written to all of its partitions.
     Marked {
         id: String,
         identity: Identity,
@@ -39,29 +39,30 @@ pub enum Request {
     List(Filters),
 }
 
-/// Which transactions are listed; empty lists are all.
+/// The filters of ListTransactions. An empty list matches everything.
 #[derive(Debug, Clone, Default)]
 pub struct Filters {
     pub states: Vec<String>,
     pub producer_ids: Vec<i64>,
-    /// Only those whose transaction began longer ago, and those that have had none.
+    /// Matches ids whose last transaction began longer ago than this, and ids that have never had
+    /// one.
     pub duration_ms: Option<i64>,
 }
 
-/// A transaction whose end is decided and written down: its markers can be sent.
+/// A transaction whose outcome is decided and persisted, so that its markers can be sent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ended {
     pub id: String,
-    /// With the epoch the markers carry.
+    /// The producer id and the epoch that the markers carry.
     pub identity: Identity,
     pub commit: bool,
-    /// The markers' epoch is that of the next transaction (transaction version 2).
+    /// Whether the markers carry the epoch of the next transaction (transaction version 2).
     pub bumped: bool,
     pub coordinator_epoch: i32,
     pub partitions: Vec<TopicPartition>,
 }
 
-/// A transaction as DescribeTransactions tells of it.
+/// A transaction as reported by DescribeTransactions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Described {
     pub id: String,
@@ -72,12 +73,12 @@ pub struct Described {
     pub partitions: Vec<TopicPartition>,
 }
 
-/// What a transaction shard answers.
+/// A response from a transaction shard.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Answer {
     /// The producer's new identity.
     Identity(Result<Identity, ResponseError>),
-    /// Ask again with a fresh producer id.
+    /// The caller must retry with a fresh producer id.
     NeedProducerId,
     /// One result for each partition, in order.
     Added(Vec<Result<(), ResponseError>>),

@@ -1,15 +1,15 @@
-//! One transactional id: its producer, and the rules by which its transactions begin and end.
+//! The state machine of one transactional id: its producer, and how its transactions begin and end.
 //!
-//! The rules are those of Kafka's `TransactionCoordinator` and `TransactionMetadata`, with KIP-360
-//! (bumping an epoch that the caller names) and KIP-890 (every transaction ends with a new epoch).
+//! It follows Kafka's `TransactionCoordinator` and `TransactionMetadata`, with KIP-360 (bumping an
+//! epoch that the caller names) and KIP-890 (every transaction ends with an epoch bump).
 
 use kafka_protocol::error::ResponseError;
 use std::collections::BTreeSet;
 
-/// A topic's name and a partition of it.
+/// A topic name and a partition index.
 pub type TopicPartition = (String, i32);
 
-/// Where a transaction stands, with Kafka's numbers.
+/// The state of a transaction, with Kafka's numeric ids.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(i8)]
 pub enum State {
@@ -51,45 +51,46 @@ impl State {
 /// Producer id and epoch.
 pub type Identity = (i64, i16);
 
-/// The client ends transactions as of transaction version 2.
+/// The transaction version from which every EndTxn bumps the epoch.
 pub const VERSION_2: i16 = 2;
-/// The last epoch a client may be given: one more must be left to fence it.
+/// The highest epoch given to a client. One more must remain to fence that client.
 const EPOCH_LAST: i16 = i16::MAX - 1;
 
-/// What is known of a transactional id.
+/// The coordinator's state for a transactional id.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Transaction {
     pub producer_id: i64,
-    /// The one before, as a client that missed the change may still name it.
+    /// The previous producer id, which a client that missed the change may still send.
     pub previous_producer_id: Option<i64>,
-    /// The one that follows when the transaction is complete, as the epochs are used up.
+    /// The producer id that takes over when the transaction completes, because the epochs are
+    /// exhausted.
     pub next_producer_id: Option<i64>,
     pub epoch: i16,
-    /// The epoch before, when its owner has got the present one and may ask again. Not written
-    /// down, as in Kafka.
+    /// The previous epoch, if its owner was given the current one and may retry. Not persisted, as
+    /// in Kafka.
     pub last_epoch: Option<i16>,
     pub timeout_ms: i32,
     pub state: State,
     pub partitions: BTreeSet<TopicPartition>,
     pub start_ms: Option<i64>,
     pub updated_ms: i64,
-    /// Transaction version with which the present transaction ends.
+    /// The transaction version with which the current transaction ends.
     pub client_version: i16,
 }
 
-/// What is to be done about an EndTxn.
+/// How to handle an EndTxn request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ending {
-    /// Done before: the identity to go on with.
+    /// The transaction has already ended. Holds the identity that the client continues with.
     Done(Identity),
-    /// Write it and send the markers.
+    /// Persist the outcome and send the markers.
     Begin,
-    /// A producer id is needed first.
+    /// A fresh producer id is needed first.
     NeedProducerId,
 }
 
 impl Transaction {
-    /// Nothing has happened yet; the caller sets the epoch.
+    /// Creates an empty state. The caller sets the epoch.
     pub fn new(producer_id: i64, timeout_ms: i32, now_ms: i64) -> Transaction {
         Transaction {
             producer_id,
@@ -115,7 +116,7 @@ impl Transaction {
         matches!(self.state, State::PrepareCommit | State::PrepareAbort)
     }
 
-    /// Whether it is open, or its end is not everywhere yet.
+    /// Whether the transaction is open or still has markers to write.
     pub fn is_running(&self) -> bool {
         self.state == State::Ongoing || self.is_ending()
     }
@@ -130,11 +131,12 @@ impl Transaction {
         idle && self.is_exhausted() && expected.is_none_or(|(_, epoch)| epoch == self.epoch)
     }
 
-    /// InitProducerId: a new epoch that fences the owner of the present one. `Ok(None)`: a
-    /// transaction was under way and is aborted first; the client is to ask again.
+    /// Handles InitProducerId: bumps the epoch, which fences the owner of the current one.
+    /// `Ok(None)` means that an ongoing transaction is being aborted first and the client must
+    /// retry.
     ///
     /// # Errors
-    /// What the client is told; nothing has changed then.
+    /// Returns the error code for the client. The state is unchanged.
     pub fn init(
         &mut self,
         timeout_ms: i32,
@@ -152,7 +154,7 @@ impl Transaction {
             }
         }
         if self.state == State::Ongoing {
-            // Stricter than Kafka: one that is fenced aborts nothing.
+            // Stricter than Kafka: a fenced producer cannot abort the transaction.
             if expected.is_some_and(|(_, epoch)| epoch != self.epoch) {
                 return Err(ResponseError::ProducerFenced);
             }
@@ -167,7 +169,7 @@ impl Transaction {
             self.epoch = 0;
         } else {
             match expected {
-                // The answer was lost: it gets the same again.
+                // A retry after a lost response gets the same identity again.
                 Some((_, epoch)) if epoch != self.epoch => {
                     if self.last_epoch != Some(epoch) {
                         return Err(ResponseError::ProducerFenced);
@@ -187,7 +189,7 @@ impl Transaction {
         Ok(Some(self.identity()))
     }
 
-    /// Whether the caller may act for this transaction now.
+    /// Checks that the caller currently owns this transaction.
     fn check_owner(&self, (id, epoch): Identity) -> Result<(), ResponseError> {
         if id != self.producer_id || self.is_used_up() {
             Err(ResponseError::InvalidProducerIdMapping)
@@ -200,10 +202,10 @@ impl Transaction {
         }
     }
 
-    /// Whether `partition` is part of the caller's transaction (KIP-890, old clients).
+    /// Checks that `partition` is part of the caller's transaction (KIP-890, old clients).
     ///
     /// # Errors
-    /// `TRANSACTION_ABORTABLE` when it is not.
+    /// `TRANSACTION_ABORTABLE` if it is not.
     pub fn verify(&self, owner: Identity, partition: &TopicPartition) -> Result<(), ResponseError> {
         self.check_owner(owner)?;
         if self.state == State::Ongoing && self.partitions.contains(partition) {
@@ -213,17 +215,18 @@ impl Transaction {
         }
     }
 
-    /// Adds partitions; a transaction begins with the first. `Ok(false)`: all of them are known.
+    /// Adds partitions. The first one begins the transaction. Returns `Ok(false)` if all of them
+    /// had already been added.
     ///
     /// # Errors
-    /// What the caller is told.
+    /// Returns the error code for the caller.
     pub fn add(
         &mut self,
         owner: Identity,
         partitions: Vec<TopicPartition>,
         now_ms: i64,
     ) -> Result<bool, ResponseError> {
-        // First of all, as in `check_end`.
+        // Checked first, as in `check_end`.
         if self.is_ending() {
             return Err(ResponseError::ConcurrentTransactions);
         }
@@ -240,10 +243,10 @@ impl Transaction {
         Ok(true)
     }
 
-    /// Decides about an EndTxn; [`Transaction::end`] carries it out.
+    /// Validates an EndTxn request. [`Transaction::end`] applies it.
     ///
     /// # Errors
-    /// What the client is told.
+    /// Returns the error code for the client.
     pub fn check_end(
         &self,
         (id, epoch): Identity,
@@ -254,12 +257,13 @@ impl Transaction {
         if version < VERSION_2 {
             return self.check_end_old((id, epoch), commit);
         }
-        // First of all, as the client may have the producer id and epoch of the next transaction.
+        // Checked first, because the client may already have the producer id and epoch of the next
+        // transaction.
         if self.is_ending() {
             return Err(ResponseError::ConcurrentTransactions);
         }
-        // A client that repeats itself names the epoch before. When the last transaction left the
-        // epoch as it was, that one is of a producer that has been replaced.
+        // A retry carries the previous epoch. If the last transaction did not bump the epoch, the
+        // previous epoch belongs to a fenced producer.
         let has_bumped = self.client_version >= VERSION_2
             && matches!(self.state, State::CompleteCommit | State::CompleteAbort);
         let overflown = has_bumped
@@ -287,9 +291,9 @@ impl Transaction {
             (State::CompleteCommit, true) | (State::CompleteAbort, false) if repeated => {
                 Ok(Ending::Done(self.identity()))
             }
-            // The coordinator was faster, and has aborted what was to be committed.
+            // The coordinator aborted the transaction before the commit arrived.
             (State::CompleteAbort, true) if repeated => Err(ResponseError::ProducerFenced),
-            // An abort of nothing: a client that does not know whether anything has begun.
+            // Aborts an empty transaction: the client does not know whether one has begun.
             (_, false) if !repeated => begin(),
             _ => Err(ResponseError::InvalidTxnState),
         }
@@ -314,8 +318,8 @@ impl Transaction {
         }
     }
 
-    /// The decision: from here on the transaction ends this way. Gives what the client goes on
-    /// with.
+    /// Decides the outcome of the transaction, which is final. Returns the identity that the client
+    /// continues with.
     pub fn end(
         &mut self,
         commit: bool,
@@ -341,11 +345,11 @@ impl Transaction {
         }
     }
 
-    /// Aborts a transaction under way without its owner, whose own abort or InitProducerId is then
-    /// a repetition that brings it the new epoch.
+    /// Aborts an ongoing transaction on the coordinator's initiative. A later abort or
+    /// InitProducerId from the owner is treated as a retry and returns the new epoch.
     pub fn fence(&mut self, now_ms: i64) {
         self.last_epoch = Some(self.epoch);
-        // There is always room for one: clients get no epoch after `EPOCH_LAST`.
+        // One epoch always remains, because clients get none above `MAX_CLIENT_EPOCH`.
         self.epoch = self.epoch.saturating_add(1);
         self.prepare(false, VERSION_2, now_ms);
     }
@@ -360,7 +364,7 @@ impl Transaction {
         self.updated_ms = now_ms;
     }
 
-    /// All markers are written.
+    /// Completes the transaction after all markers are written.
     pub fn complete(&mut self, now_ms: i64) {
         self.state = match self.state {
             State::PrepareCommit => State::CompleteCommit,
@@ -373,13 +377,13 @@ impl Transaction {
         }
     }
 
-    /// Whether [`Transaction::fence`] has taken the epoch that no client gets. Another producer id
-    /// has to follow before anything else is decided.
+    /// Whether [`Transaction::fence`] has used the reserved last epoch. The producer id must then
+    /// be replaced before any other request is handled.
     pub fn is_used_up(&self) -> bool {
         self.epoch == i16::MAX && !self.is_running()
     }
 
-    /// `last_epoch` stays what the client had: it may ask again across the change.
+    /// Keeps `last_epoch`, so that the client can retry across the change of producer id.
     pub fn replace_producer_id(&mut self, fresh: i64) {
         self.previous_producer_id = Some(self.producer_id);
         self.producer_id = fresh;

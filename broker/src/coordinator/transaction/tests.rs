@@ -1,4 +1,4 @@
-//! The coordinator's rules one by one, and its life through loading.
+//! Tests of the transaction coordinator, including failover.
 
 use super::state::VERSION_2;
 use super::*;
@@ -8,14 +8,14 @@ use std::sync::Arc;
 
 const TIMEOUT_MS: i32 = 60_000;
 
-/// A shard whose writes are committed at once.
+/// A shard whose writes commit immediately.
 struct Coordinator {
     shard: TransactionShard,
     turn: Turn,
     log: Vec<(bytes::Bytes, Option<bytes::Bytes>)>,
     next_token: u64,
     ended: Vec<Ended>,
-    /// Of earlier requests, which came with the answer to a later one.
+    /// Responses to earlier requests that were released by a later request.
     late: Vec<Answer>,
 }
 
@@ -67,7 +67,7 @@ impl Coordinator {
             match answer {
                 Answer::Ended(ended) => {
                     self.ended.extend(ended);
-                    // Whoever takes them asks again.
+                    // The consumer of ended transactions polls again.
                     let mut more = Effects::default();
                     self.next_token += 1;
                     let token = Token(self.next_token);
@@ -100,7 +100,7 @@ impl Coordinator {
         self.carry_out(&mut effects)
     }
 
-    /// Another broker takes over, with what is written.
+    /// Fails over to another broker, which replays the log.
     fn fail_over(&mut self) {
         let mut shard = TransactionShard::new(config());
         for (offset, (key, value)) in self.log.iter().enumerate() {
@@ -111,7 +111,7 @@ impl Coordinator {
                 value: value.as_deref(),
                 transaction: None,
             };
-            shard.replay(&record).expect("our own record");
+            shard.replay(&record).expect("a valid record");
         }
         self.turn.leader_epoch += 1;
         self.turn.clock_ms = 0;
@@ -141,7 +141,7 @@ impl Coordinator {
         }
     }
 
-    /// A new producer, which may have the last epoch that clients get.
+    /// Initializes a producer, optionally at the highest epoch that clients get.
     fn init_at(&mut self, last_epoch: bool) -> Identity {
         self.init(None).expect("an identity");
         let t = self.shard.transactions.get_mut("id").expect("known");
@@ -151,7 +151,7 @@ impl Coordinator {
         t.identity()
     }
 
-    /// Waits as long as the coordinator lets it.
+    /// Adds a partition, waiting for as long as the coordinator defers the request.
     fn add(&mut self, owner: Identity, partition: i32) -> Result<(), ResponseError> {
         let answer = self.call(add_to("id", owner, partition));
         match answer.or_else(|| self.pass(PATIENCE_MS).pop()) {
@@ -183,7 +183,7 @@ impl Coordinator {
         }
     }
 
-    /// All markers of what has ended are written.
+    /// Reports the markers of all ended transactions as written.
     fn mark(&mut self) -> Vec<Ended> {
         let ended = std::mem::take(&mut self.ended);
         for one in &ended {
@@ -215,7 +215,7 @@ fn a_transaction_of_version_2_ends_with_a_new_epoch() {
     assert_eq!(c.add(first, 3), Ok(()));
     let next = c.end(first, true, VERSION_2).expect("committed");
     assert_eq!(next, (first.0, 1));
-    // Not before its markers are written.
+    // Rejected until the markers are written.
     assert_eq!(c.add(next, 0), Err(ConcurrentTransactions));
     assert_eq!(c.end(first, true, VERSION_2), Err(ConcurrentTransactions));
     let ended = c.mark();
@@ -229,12 +229,12 @@ fn a_transaction_of_version_2_ends_with_a_new_epoch() {
     assert_eq!(c.add(first, 0), Err(ProducerFenced));
     assert_eq!(c.add((first.0 + 1, 0), 0), Err(InvalidProducerIdMapping));
     assert_eq!(c.add(next, 0), Ok(()));
-    // A repetition of the first end hits nothing (KAFKA-17754).
+    // A delayed retry of the first EndTxn must not end the new transaction (KAFKA-17754).
     assert_eq!(c.end(first, true, VERSION_2), Err(ProducerFenced));
     assert_eq!(c.end(next, false, VERSION_2), Ok((first.0, 2)));
 }
 
-/// A client goes on with the identity it was answered, while markers are still being written.
+/// A client continues with its new identity while markers are still being written.
 #[test]
 fn the_next_transaction_waits_for_the_markers_of_the_one_before() {
     for last_epoch in [false, true] {
@@ -249,12 +249,12 @@ fn the_next_transaction_waits_for_the_markers_of_the_one_before() {
         assert_eq!(c.add(next, 0), Err(ConcurrentTransactions));
         assert_eq!(c.init(Some(next)), Err(ConcurrentTransactions));
         c.mark();
-        // An abort of a transaction in which nothing has happened.
+        // Abort an empty transaction.
         assert_eq!(c.end(next, false, VERSION_2), Ok((next.0, next.1 + 1)));
     }
 }
 
-/// The table in KIP-890's coordinator: empty and complete transactions, repeated and new requests.
+/// The state table of KIP-890: empty and complete transactions, retried and new requests.
 #[test]
 fn ends_without_a_transaction_are_judged_as_in_kafka() {
     let empty = || {
@@ -289,7 +289,8 @@ fn ends_without_a_transaction_are_judged_as_in_kafka() {
             let (repeated, now) = judge(&make, true, commit);
             let expected = match commit {
                 _ if commit == committed => Ok(now),
-                // Only the coordinator can have aborted what is to be committed.
+                // Only the coordinator can have aborted a transaction that the client is
+                // committing.
                 true => Err(ProducerFenced),
                 false => Err(InvalidTxnState),
             };
@@ -332,8 +333,16 @@ fn the_next_transaction_begins_once_the_last_one_has_its_markers() {
     let id = c.init(None).expect("an identity");
     c.add(id, 0).expect("added");
     let next = c.end(id, true, VERSION_2).expect("committed");
-    assert_eq!(c.call(add_to("id", next, 1)), None, "it waits");
-    assert_eq!(c.call(add_to("id", id, 2)), None, "it waits, too");
+    assert_eq!(
+        c.call(add_to("id", next, 1)),
+        None,
+        "the request is deferred"
+    );
+    assert_eq!(
+        c.call(add_to("id", id, 2)),
+        None,
+        "the second request is deferred too"
+    );
     assert_eq!(c.pass(PATIENCE_MS - 1), []);
     c.mark();
     let added = |outcome| Answer::Added(vec![outcome]);
@@ -354,7 +363,7 @@ fn a_second_producer_fences_the_first() {
     let zombie = c.init(None).expect("an identity");
     c.add(zombie, 0).expect("added");
     assert_eq!(c.init(None), Err(ConcurrentTransactions));
-    // Being aborted: neither of the two can do anything.
+    // During the abort, neither producer can make progress.
     assert_eq!(c.init(None), Err(ConcurrentTransactions));
     assert_eq!(c.end(zombie, true, 0), Err(ProducerFenced));
     assert_eq!(c.end(zombie, true, VERSION_2), Err(ConcurrentTransactions));
@@ -375,13 +384,13 @@ fn an_epoch_is_bumped_for_who_has_it_and_once() {
     let id = c.init(None).expect("an identity");
     let bumped = c.init(Some(id)).expect("bumped");
     assert_eq!(bumped, (id.0, id.1 + 1));
-    // The answer was lost.
+    // A retry after a lost response.
     assert_eq!(c.init(Some(id)), Ok(bumped));
     assert_eq!(c.init(Some((id.0, 17))), Err(ProducerFenced));
     assert_eq!(c.init(Some((id.0 + 1, 0))), Err(ProducerFenced));
     let other = c.init(None).expect("another instance");
     assert_eq!(c.init(Some(bumped)), Err(ProducerFenced));
-    // Nor may one with an old epoch abort what its heir has begun.
+    // A fenced producer cannot abort its successor's transaction either.
     c.add(other, 0).expect("added");
     assert_eq!(c.init(Some(bumped)), Err(ProducerFenced));
     assert_eq!(c.end(other, true, VERSION_2), Ok((other.0, other.1 + 1)));
@@ -392,7 +401,7 @@ fn epochs_run_out_and_another_producer_id_follows() {
     let mut c = Coordinator::new();
     let mut id = c.init(None).expect("an identity");
     let first = id;
-    // Every end takes one; the last epoch is never given to a client.
+    // Every EndTxn uses one epoch. The last epoch is never given to a client.
     while id.0 == first.0 {
         assert!(id.1 < i16::MAX);
         c.add(id, 0).expect("added");
@@ -400,7 +409,7 @@ fn epochs_run_out_and_another_producer_id_follows() {
         id = c.end(id, true, VERSION_2).expect("ended");
         let ended = c.mark();
         assert_eq!(ended[0].identity, (before.0, before.1 + 1));
-        // Asked again, also across the change.
+        // A retry succeeds, also across the change of producer id.
         assert_eq!(c.end(before, true, VERSION_2), Ok(id));
         c.log.drain(..c.log.len() - 1);
     }
@@ -438,7 +447,7 @@ fn transactions_run_out_of_time_and_ids_are_forgotten() {
     c.add(id, 0).expect("added");
     c.pass(i64::from(TIMEOUT_MS) - 1);
     assert_eq!(c.state().state, State::Ongoing);
-    // The clock counts from the beginning of the transaction, through a change of coordinators.
+    // The timeout runs from the start of the transaction, also across a failover.
     c.add(id, 1).expect("added");
     c.fail_over();
     c.pass(1);
@@ -456,8 +465,8 @@ fn transactions_run_out_of_time_and_ids_are_forgotten() {
     assert_eq!(c.add(id, 0), Err(InvalidProducerIdMapping));
 }
 
-/// The coordinator aborts a transaction that runs out of time, and one whose producer asks for
-/// another epoch meanwhile (KIP-360). That does not fence the producer: it can abort, or ask again.
+/// The coordinator aborts a transaction that times out, or whose producer requests an epoch bump
+/// (KIP-360). This does not fence the producer, which can abort or retry.
 #[test]
 fn a_producer_goes_on_after_an_abort_by_the_coordinator() {
     for last_epoch in [false, true] {
@@ -474,7 +483,7 @@ fn a_producer_goes_on_after_an_abort_by_the_coordinator() {
                 assert_eq!(c.end(id, false, VERSION_2), Err(ConcurrentTransactions));
                 let ended = c.mark();
                 assert!(ended[0].bumped && ended[0].identity == (id.0, id.1 + 1));
-                // What was aborted was not committed.
+                // The aborted transaction cannot be committed.
                 assert_eq!(c.end(id, true, VERSION_2), Err(ProducerFenced));
                 let next = if aborts {
                     c.end(id, false, VERSION_2).expect("aborted")
@@ -486,7 +495,7 @@ fn a_producer_goes_on_after_an_abort_by_the_coordinator() {
                 } else {
                     assert_eq!(next, (id.0, id.1 + 1));
                 }
-                // The answer was lost.
+                // A retry after a lost response.
                 assert_eq!(c.init(Some(id)), Ok(next));
                 c.add(next, 0).expect("added");
                 assert_eq!(c.end(next, true, VERSION_2), Ok((next.0, next.1 + 1)));
@@ -495,7 +504,7 @@ fn a_producer_goes_on_after_an_abort_by_the_coordinator() {
     }
 }
 
-/// The epoch after the last one belongs to nobody, and whoever comes next gets another producer id.
+/// The reserved last epoch has no owner, and the next producer gets a new producer id.
 #[test]
 fn an_abort_by_the_coordinator_may_use_up_the_epochs() {
     let mut c = Coordinator::new();
@@ -523,7 +532,8 @@ fn another_coordinator_goes_on_with_every_state() {
     c.fail_over();
     c.add(id, 1).expect("added");
     let next = c.end(id, true, VERSION_2).expect("committed");
-    // It died before the markers: the next sends all of them, in its own epoch.
+    // The coordinator failed before writing the markers. Its successor sends all of them with its
+    // own epoch.
     c.fail_over();
     assert_eq!(c.end(id, true, VERSION_2), Err(ConcurrentTransactions));
     let ended = c.mark();
@@ -535,7 +545,7 @@ fn another_coordinator_goes_on_with_every_state() {
     assert_eq!(c.add(next, 0), Ok(()));
 }
 
-/// KIP-994: by when the last transaction began, if there was one.
+/// KIP-994: filters by the start time of the last transaction, if any.
 #[test]
 fn transactions_are_listed_by_their_age() {
     let mut c = Coordinator::new();

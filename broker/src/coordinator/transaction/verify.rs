@@ -1,10 +1,10 @@
-//! Transactional batches wait here until their transaction's coordinator has been asked (KIP-890).
+//! Holds back transactional batches until the transaction coordinator has verified them (KIP-890).
 //!
-//! A batch that goes on with a transaction is proposed at once, like any other. The first one in a
-//! partition waits for the coordinator's answer, and those of the same producer and partition that
-//! come meanwhile queue up behind it, so that they are proposed in the order in which they came.
-//! The partition's state machine has the last word: it accepts a batch only if no marker of the
-//! producer has come since the question was asked.
+//! A batch that continues an open transaction is proposed immediately. The first batch of a
+//! transaction in a partition waits for the coordinator's response. Later batches of the same
+//! producer and partition queue behind it, so that they are proposed in arrival order. The
+//! partition's state machine makes the final decision: it accepts a batch only if no marker of that
+//! producer was appended since verification began.
 
 use super::TransactionShard;
 use super::remote::{self, Retry};
@@ -21,29 +21,30 @@ use tidelog_storage::log::TxnStanding;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-/// Longest a batch waits, whatever the client's timeout.
+/// The longest that a batch waits, regardless of the client's timeout.
 const WAIT_MAX: Duration = Duration::from_secs(10);
-/// Confirmed transactions remembered until their first batch is applied; a lost one is asked again.
+/// The number of verified transactions cached until their first batch is applied. An evicted one is
+/// verified again.
 const CONFIRMED_MAX: usize = 10_000;
 
-/// Why a transactional batch is not taken.
+/// Why a transactional batch is rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Unconfirmed {
-    /// Another of the producer's transactions is being asked about. It may come again.
-    #[error("another transaction of the producer is being looked up")]
+    /// Another transaction of this producer is being verified. The client may retry.
+    #[error("another transaction of this producer is being verified")]
     Busy,
-    #[error("the coordinator does not confirm the transaction")]
+    #[error("the transaction coordinator rejected the transaction")]
     Refused(ResponseError),
 }
 
-/// A batch on its way: proposed, or waiting.
+/// An admitted batch, either proposed or waiting for verification.
 pub enum Admitted {
     Proposed(Proposal),
     Waiting(oneshot::Receiver<Result<Proposal, Unconfirmed>>),
 }
 
 impl Admitted {
-    /// The batch's proposal, once the coordinator has agreed where it is asked.
+    /// Returns the batch's proposal, after verification if that is required.
     pub async fn proposed(self) -> Result<Proposal, Unconfirmed> {
         match self {
             Admitted::Proposed(proposal) => Ok(proposal),
@@ -55,26 +56,26 @@ impl Admitted {
 type Key = (GroupId, i64);
 type Reply = oneshot::Sender<Result<Proposal, Unconfirmed>>;
 
-/// What is known of a producer in a partition where none of its transactions is open.
+/// The verification state of a producer that has no open transaction in the partition.
 struct Entry {
     epoch: i16,
-    /// What the partition said before the coordinator was asked.
+    /// The producer's last marker in the partition when verification began.
     last_marker: Option<i64>,
-    /// `None` once the coordinator has agreed.
+    /// `None` once the coordinator has verified the transaction.
     waiting: Option<Vec<(Bytes, Reply)>>,
 }
 
-/// All producers that are being asked about.
+/// Tracks all verifications in flight.
 #[derive(Default)]
 pub struct Verifier {
     entries: Mutex<HashMap<Key, Entry>>,
 }
 
-/// The transaction that batches belong to, and the partitions to be asked about.
+/// A transaction and the partitions to verify for it.
 pub struct Question {
     transactional_id: String,
     timeout: Duration,
-    /// The client leaves it to the partition's leader to add the partition to the transaction.
+    /// Whether the client relies on the partition leader to add the partition to the transaction.
     adds: bool,
     /// `transaction.partition.verification.enable`
     verifies: bool,
@@ -103,20 +104,21 @@ impl Question {
         }
     }
 
-    /// A question about the same transaction, without partitions yet.
+    /// Returns an empty verification for the same transaction.
     pub fn for_same_transaction(&self) -> Question {
         let id = self.transactional_id.clone();
         Question::new(id, self.timeout, self.adds, self.verifies)
     }
 
-    /// Whether nobody has to be asked.
+    /// Whether there is nothing to verify.
     pub fn is_empty(&self) -> bool {
         self.asked.is_empty()
     }
 }
 
 impl Verifier {
-    /// Takes a transactional batch; what has to be asked is added to `question`. Does not wait.
+    /// Admits a transactional batch, and adds its partition to `verification` if the coordinator
+    /// must be consulted. Does not wait.
     pub fn admit(
         &self,
         partition: &Arc<Partition>,
@@ -131,7 +133,7 @@ impl Verifier {
             let same = e.epoch == epoch;
             e.waiting.as_mut().map(|waiting| same.then_some(waiting))
         }) {
-            // Of another epoch: it comes again when this one is settled.
+            // The client retries a batch of another epoch after this verification completes.
             let waiting = waiting.ok_or(Unconfirmed::Busy)?;
             let (reply, admitted) = oneshot::channel();
             waiting.push((batch, reply));
@@ -143,7 +145,8 @@ impl Verifier {
                 Ok(Admitted::Proposed(partition.propose(batch)))
             }
             TxnStanding::Unverified { last_marker } => {
-                // Those that are to be added are asked about in any case: it is how they are added.
+                // Partitions that must be added always go to the coordinator, because that request
+                // adds them.
                 let trusted = !question.verifies && !question.adds;
                 let confirmed = trusted
                     || entries
@@ -170,9 +173,9 @@ impl Verifier {
         }
     }
 
-    /// Proposes what waits for the answer, or refuses it. With `bumped` epochs (transaction version
-    /// 2) the epoch alone tells transactions apart, and the marker of the one before may have come
-    /// while the coordinator was asked.
+    /// Proposes or rejects the batches that wait for this verification. With `bumped` epochs
+    /// (transaction version 2) the epoch alone identifies the transaction, and the previous
+    /// transaction's marker may have arrived during verification.
     fn settle(&self, asked: &Asked, bumped: bool, outcome: Result<(), Unconfirmed>) {
         let key = (asked.partition.spec().group, asked.producer.0);
         let mut entries = self.entries.lock();
@@ -190,7 +193,7 @@ impl Verifier {
             entry.last_marker = last_marker;
         }
         let last_marker = entry.last_marker;
-        // Under the lock, so that nothing that comes now overtakes them.
+        // Propose under the lock, so that a new batch cannot overtake the waiting ones.
         for (batch, reply) in entry.waiting.take().into_iter().flatten() {
             let result = outcome.map(|()| asked.partition.propose_verified(batch, last_marker));
             let _ = reply.send(result);
@@ -201,7 +204,7 @@ impl Verifier {
     }
 }
 
-/// Asks the coordinator about everything in `question`. Ends within the question's timeout.
+/// Verifies all partitions in `verification` with the coordinator. Returns within its timeout.
 pub async fn ask(
     verifier: Arc<Verifier>,
     transactions: Arc<Coordinator<TransactionShard>>,

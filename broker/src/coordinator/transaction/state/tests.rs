@@ -1,4 +1,5 @@
-//! Each step in each state, as Kafka's coordinator answers it, up to the last epochs.
+//! Checks every request in every state against Kafka's coordinator, including at the highest
+//! epochs.
 
 use super::*;
 use State::{CompleteAbort, CompleteCommit, Empty, Ongoing, PrepareAbort, PrepareCommit};
@@ -6,22 +7,22 @@ use State::{CompleteAbort, CompleteCommit, Empty, Ongoing, PrepareAbort, Prepare
 const ID: i64 = 7;
 const NEXT_ID: i64 = 8;
 const STRANGER: Identity = (99, 0);
-/// Ordinary, the last but one that clients get, and the last.
+/// An ordinary epoch and the two highest that clients get.
 const EPOCHS: [i16; 3] = [5, EPOCH_LAST - 1, EPOCH_LAST];
 
-/// How a transaction ended, if it did.
+/// What ended the transaction, if it has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum By {
     OldClient,
     Client,
-    /// It ran out of time, or another producer came.
+    /// The transaction timed out, or another producer fenced its owner.
     Coordinator,
 }
 use By::{Client, Coordinator, OldClient};
 
 struct Case {
     transaction: Transaction,
-    /// The identity that `present` has taken the place of.
+    /// The identity that `current` replaced.
     before: Identity,
     present: Identity,
 }
@@ -79,7 +80,7 @@ fn short(error: ResponseError) -> &'static str {
     }
 }
 
-/// Compares a row of a table, at every epoch.
+/// Checks one table row at every epoch.
 fn check(
     (state, by): (State, By),
     expected: &[&str],
@@ -91,8 +92,8 @@ fn check(
     }
 }
 
-/// "ends": a transaction ends, if an empty one, and the answer is a new identity for clients of
-/// version 2. "done": nothing happens, and the answer is the present identity.
+/// "ends": a transaction ends, possibly an empty one, and version 2 clients get a new identity.
+/// "done": nothing changes, and the response is the current identity.
 #[test]
 fn end_txn() {
     let end = |case: &Case, owner, commit, version| {
@@ -110,7 +111,8 @@ fn end_txn() {
             Err(error) => short(error),
         }
     };
-    // Abort and commit with the identity before, abort and commit with the present one.
+    // Columns: abort and commit with the previous identity, then abort and commit with the current
+    // one.
     let of_version_2 = [
         ((Empty, Client), ["fenced", "fenced", "ends", "state"]),
         ((Ongoing, Client), ["fenced", "fenced", "ends", "ends"]),
@@ -123,7 +125,7 @@ fn end_txn() {
             (CompleteAbort, Coordinator),
             ["done", "fenced", "ends", "state"],
         ),
-        // An old client has taken the place of a newer one.
+        // An old client has replaced a newer one.
         (
             (CompleteCommit, OldClient),
             ["fenced", "fenced", "ends", "state"],
@@ -171,7 +173,7 @@ fn end_txn() {
     }
 }
 
-/// "next": an epoch more, or another producer id after the last one. "same": the present identity.
+/// "next": the next epoch, or a new producer id after the last epoch. "same": the current identity.
 #[test]
 fn init_producer_id() {
     let init = |case: &Case, expected| {
@@ -193,7 +195,7 @@ fn init_producer_id() {
             Err(error) => short(error),
         }
     };
-    // Of a new producer, of one with the identity before, and of one with the present identity.
+    // Columns: a new producer, the previous identity, the current identity.
     let table = [
         ((Empty, Client), ["next", "fenced", "next"]),
         ((Ongoing, Client), ["aborts", "fenced", "aborts"]),
@@ -214,7 +216,7 @@ fn init_producer_id() {
     }
 }
 
-/// Also what a TxnOffsetCommit leads to, with the partition its group is in.
+/// Also covers TxnOffsetCommit, which adds the group's offsets partition.
 #[test]
 fn add_partitions_to_txn() {
     let add = |case: &Case, owner| {
@@ -225,7 +227,7 @@ fn add_partitions_to_txn() {
         let verified = case.transaction.verify(owner, &partition());
         verified.map_or_else(short, |()| "known")
     };
-    // With the identity before, the present one, and one that was never given out.
+    // Columns: the previous identity, the current identity, an unknown identity.
     let table = [
         ((Empty, Client), ["fenced", "added", "mapping"]),
         ((Ongoing, Client), ["fenced", "known", "mapping"]),
@@ -239,14 +241,14 @@ fn add_partitions_to_txn() {
     for (row, expected) in table {
         check(row, &expected, |case| {
             let mut answers = [case.before, case.present, STRANGER].map(|owner| add(case, owner));
-            // After the last epoch the producer id is another.
+            // The producer id changes after the last epoch.
             if case.before.0 != case.present.0 && answers[0] == "mapping" {
                 answers[0] = "fenced";
             }
             answers.to_vec()
         });
     }
-    // Old clients add partitions first, and are asked about them later.
+    // Old clients add partitions themselves, and the partition leader verifies them later.
     let table = [
         ((Empty, OldClient), ["fenced", "abortable", "mapping"]),
         ((Ongoing, OldClient), ["fenced", "known", "mapping"]),
