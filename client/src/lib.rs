@@ -1,10 +1,13 @@
-//! Client of Tidelog and of every other broker that speaks the Kafka protocol.
+//! A client for Tidelog and any other broker that implements the Kafka protocol.
 //!
-//! The rooms: [`ClientConfig`] says where the cluster is; `connection` is one connection, over TCP
-//! or as a [`Connector`] makes it, `versions` what it may speak, `cluster` all of them with the
-//! cached view of topics and leaders, [`RetryPolicy`] says when to try again, [`WaitHook`] hears
-//! why. [`Producer`], [`Consumer`], [`ShareConsumer`] and [`Admin`] stand on these; `group` is how
-//! consumers share topics, `security` who a client is, `batch` how records lie on the wire.
+//! The entry points are [`Producer`], [`Consumer`], [`ShareConsumer`] and [`Admin`].
+//! [`ClientConfig`] specifies how to reach the cluster, a [`Connector`] can replace TCP as the
+//! transport, [`RetryPolicy`] controls retries, and a [`WaitHook`] is notified of the reason for
+//! each wait.
+//!
+//! Internally, `connection` is one broker connection, `versions` negotiates API versions, and
+//! `cluster` holds the connection pool and the metadata cache. `group` implements consumer group
+//! membership, `security` TLS and SASL, and `batch` the record batch format.
 
 #![warn(missing_docs)]
 
@@ -39,8 +42,8 @@ mod trace;
 mod versions;
 mod waits;
 
-/// On an asynchronous function: returns its future in a box. Its code is then compiled with this
-/// crate, and not again with each crate that awaits it.
+/// Makes an async function return a boxed future, so that its code is compiled once in this crate
+/// instead of in every crate that awaits it.
 pub(crate) use async_recursion::async_recursion as boxed;
 
 pub use admin::{
@@ -82,7 +85,7 @@ pub use topic_partition::TopicPartition;
 pub use trace::{NotATraceparent, TraceContext};
 pub use waits::WaitHook;
 
-/// The program in the README compiles.
+/// Checks that the example in the README compiles.
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;

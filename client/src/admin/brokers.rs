@@ -1,4 +1,4 @@
-//! What a broker speaks; brokers that leave the cluster for good.
+//! Lists a broker's API versions and unregisters brokers.
 
 use super::Admin;
 use crate::boxed;
@@ -7,13 +7,13 @@ use crate::error::{Error, Result};
 use kafka_protocol::messages::{ApiKey, BrokerId, UnregisterBrokerRequest};
 use kafka_protocol::protocol::VersionRange;
 
-/// The versions of one API that a broker speaks.
+/// The versions of one API that a broker supports.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ApiRange {
-    /// Kafka's number of it.
+    /// The API key.
     pub key: i16,
-    /// Kafka's name of it; None of one that this client does not know.
+    /// Kafka's name for the API, or `None` if this client does not know the key.
     pub name: Option<String>,
     /// The lowest version.
     pub min: i16,
@@ -22,13 +22,13 @@ pub struct ApiRange {
 }
 
 impl Admin {
-    /// The APIs that a broker speaks, by key.
+    /// Lists the APIs that a broker supports, sorted by key.
     ///
     /// # Errors
-    /// When the broker cannot be reached.
+    /// Fails if the broker cannot be reached.
     #[boxed]
     pub async fn api_versions(&self, broker: i32) -> Result<Vec<ApiRange>> {
-        let mut retry = self.cluster.retry("ask for the versions");
+        let mut retry = self.cluster.retry("list the API versions");
         loop {
             match self.cluster.broker(broker, Lane::Main).await {
                 Ok(connection) => {
@@ -47,13 +47,13 @@ impl Admin {
         }
     }
 
-    /// Forgets a broker: one that was lost, or one that is no longer wanted. Tidelog refuses one
-    /// that still has replicas, ends one that runs, and never takes its id again; Apache Kafka does
-    /// none of the three.
+    /// Unregisters a broker that was lost or is being decommissioned. Unlike Apache Kafka, Tidelog
+    /// rejects the request while the broker has replicas, shuts the broker down if it is running,
+    /// and never accepts its ID again.
     ///
     /// # Errors
-    /// [`ErrorCode::BROKER_ID_NOT_REGISTERED`](crate::ErrorCode) when the cluster does not know it;
-    /// after a lost connection that may be the echo of an attempt that succeeded.
+    /// [`ErrorCode::BROKER_ID_NOT_REGISTERED`](crate::ErrorCode) if the cluster does not know the
+    /// broker. After a lost connection, this may mean that an earlier attempt succeeded.
     #[boxed]
     pub async fn unregister_broker(&self, id: i32) -> Result<()> {
         let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(id));

@@ -1,4 +1,4 @@
-//! Settings of topics, brokers and groups.
+//! Describes and alters the configs of topics, brokers and groups.
 
 use super::{Admin, as_unknown_topic, left_out, text};
 use crate::boxed;
@@ -16,29 +16,29 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::Request;
 use std::fmt;
 
-/// Before this version ListConfigResources knows client metrics only.
+/// Earlier versions of ListConfigResources list only client metrics subscriptions.
 const FIRST_LIST_OF_ALL_KINDS: i16 = 1;
 
-/// What has settings.
+/// A resource that has configs.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum ConfigResource {
-    /// A topic, by its name.
+    /// A topic, by name.
     Topic(String),
-    /// A broker, by its id; it answers for its own settings itself.
+    /// A broker, by ID. Requests for its configs go to that broker.
     Broker(i32),
-    /// The defaults of all brokers, as they are changed while brokers run.
+    /// The cluster-wide dynamic broker defaults.
     AllBrokers,
-    /// The levels of a broker's loggers, by the broker's id (Kafka's `BROKER_LOGGER`, KIP-412).
+    /// A broker's log levels, by broker ID (Kafka's `BROKER_LOGGER`, KIP-412).
     BrokerLogger(i32),
-    /// A subscription to metrics of clients, by its name (KIP-714).
+    /// A client metrics subscription, by name (KIP-714).
     ClientMetrics(String),
-    /// A group, by its id (KIP-848).
+    /// A group, by ID (KIP-848).
     Group(String),
 }
 
 impl ConfigResource {
-    /// None for kinds of resources that this client has no name for.
+    /// Returns `None` for resource types that this client does not know.
     fn of(kind: i8, name: &str) -> Option<ConfigResource> {
         Some(match kind {
             2 => ConfigResource::Topic(name.to_owned()),
@@ -92,23 +92,23 @@ impl fmt::Display for ConfigResource {
     }
 }
 
-/// Where a value comes from, by Kafka's ids.
+/// The source of a config value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ConfigSource {
-    /// Set on the topic itself (Kafka's `DYNAMIC_TOPIC_CONFIG`).
+    /// Set on the topic (Kafka's `DYNAMIC_TOPIC_CONFIG`).
     Topic,
-    /// Set on this broker while it runs.
+    /// Set dynamically for this broker.
     DynamicBroker,
-    /// Set on all brokers while they run.
+    /// Set dynamically as the default for all brokers.
     DynamicDefaultBroker,
-    /// From the file or command line the broker was started with.
+    /// Set in the broker's configuration file or on its command line.
     StaticBroker,
-    /// Nobody has set it.
+    /// The built-in default.
     Default,
-    /// Set on the group itself.
+    /// Set on the group.
     Group,
-    /// An id this client has no name for, such as 7, a client metrics subscription.
+    /// A source ID that this client does not know, such as 7 (client metrics subscription).
     Other(i8),
 }
 
@@ -125,7 +125,7 @@ impl ConfigSource {
         }
     }
 
-    /// Whether it is what the resource itself was given, which may be taken back.
+    /// Whether the value is an override on the resource itself, which can be deleted.
     fn is_own(self) -> bool {
         matches!(
             self,
@@ -148,18 +148,18 @@ impl fmt::Display for ConfigSource {
     }
 }
 
-/// One setting.
+/// A config and its current value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigEntry {
-    /// Kafka's name of the setting, such as `retention.ms`.
+    /// Kafka's name for the config, such as `retention.ms`.
     pub name: String,
-    /// None for what is kept secret.
+    /// The value, or `None` if it is sensitive.
     pub value: Option<String>,
-    /// Who has set the value that holds.
+    /// The source of the effective value.
     pub source: ConfigSource,
-    /// Whether only a restart of the broker changes it.
+    /// Whether changing the value requires a broker restart.
     pub read_only: bool,
-    /// Whether it is a secret; its value is None then.
+    /// Whether the value is a secret, in which case `value` is `None`.
     pub sensitive: bool,
 }
 
@@ -175,16 +175,16 @@ impl From<DescribeConfigsResourceResult> for ConfigEntry {
     }
 }
 
-/// One setting, with what the broker knows about it.
+/// A config with its documentation and inherited value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ConfigExplained {
-    /// Its value.
+    /// The config and its current value.
     pub entry: ConfigEntry,
-    /// What it means; None where the broker does not say.
+    /// The config's documentation, if the broker provides it.
     pub documentation: Option<String>,
-    /// What holds where the topic, group or broker has no value of its own, and who has set that;
-    /// None for secrets, and where the broker does not say.
+    /// The value that applies if the topic, group or broker has no override, and its source. `None`
+    /// for secrets and if the broker does not report it.
     pub inherited: Option<(String, ConfigSource)>,
 }
 
@@ -203,30 +203,31 @@ impl From<DescribeConfigsResourceResult> for ConfigExplained {
     }
 }
 
-/// One change; other settings stay as they are.
+/// An incremental change to one config.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ConfigChange {
-    /// The setting's name and the value it gets, as text in Kafka's own form.
+    /// Sets the named config to a value in Kafka's text format.
     Set(String, String),
-    /// Back to the default.
+    /// Deletes the override, restoring the default.
     Delete(String),
 }
 
 impl Admin {
-    /// The settings of a topic or broker, by name.
+    /// Returns the configs of a resource, sorted by name.
     ///
     /// # Errors
-    /// What the broker says against it.
+    /// Fails if the broker rejects the request.
     #[boxed]
     pub async fn describe_configs(&self, of: &ConfigResource) -> Result<Vec<ConfigEntry>> {
         let found = self.ask_configs(of, false).await?;
         Ok(found.into_iter().map(ConfigEntry::from).collect())
     }
 
-    /// The settings of a topic or broker, by name, with what the broker knows about each.
+    /// Returns the configs of a resource with their documentation and inherited values, sorted by
+    /// name.
     ///
     /// # Errors
-    /// What the broker says against it.
+    /// Fails if the broker rejects the request.
     #[boxed]
     pub async fn explain_configs(&self, of: &ConfigResource) -> Result<Vec<ConfigExplained>> {
         let found = self.ask_configs(of, true).await?;
@@ -270,11 +271,11 @@ impl Admin {
         }
     }
 
-    /// Changes settings of a topic or broker, all or none. Settings of a broker that is down are
-    /// changed through the controller, which Tidelog allows.
+    /// Alters the configs of a resource atomically. The configs of a broker that is down are
+    /// altered through the controller, which Tidelog allows.
     ///
     /// # Errors
-    /// What the broker says against it.
+    /// Fails if the broker rejects the request.
     #[boxed]
     pub async fn alter_configs(
         &self,
@@ -329,15 +330,15 @@ impl Admin {
         }
     }
 
-    /// Everything that has settings or could have: each topic and broker, and those groups and
-    /// metrics subscriptions for which some are set. In order of kind, then name (KIP-1142).
+    /// Lists every topic and broker, and the groups and metrics subscriptions that have configs
+    /// set, sorted by type and name (KIP-1142).
     ///
     /// # Errors
     /// [`Error::Unsupported`] from brokers older than Apache Kafka 4.1.
     #[boxed]
     pub async fn list_config_resources(&self) -> Result<Vec<ConfigResource>> {
         let request = ListConfigResourcesRequest::default();
-        let mut retry = self.cluster.retry("list what has settings");
+        let mut retry = self.cluster.retry("list config resources");
         let response = loop {
             let attempt = async {
                 let connection = self.cluster.any().await?;
@@ -350,7 +351,7 @@ impl Admin {
                 }
                 let deadline = retry.deadline();
                 let response = self.cluster.send(&connection, &request, deadline).await?;
-                Error::check("list what has settings", response.error_code, None)?;
+                Error::check("list config resources", response.error_code, None)?;
                 Ok(response)
             };
             match attempt.await {
@@ -366,7 +367,8 @@ impl Admin {
         Ok(found)
     }
 
-    /// A broker answers for its own settings itself.
+    /// Returns a connection to the broker itself for broker configs, and to the controller
+    /// otherwise.
     async fn broker_for(&self, of: &ConfigResource) -> Result<Connection> {
         match of {
             ConfigResource::Broker(id) | ConfigResource::BrokerLogger(id) => {

@@ -1,4 +1,4 @@
-//! What topics hold, as far as their leaders tell it in time.
+//! Collects the offset ranges and sizes of partitions from their leaders, within a timeout.
 
 use super::{Admin, topic_name};
 use crate::boxed;
@@ -16,21 +16,21 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// What a partition's leader has of it.
+/// A partition's offset range and size on its leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PartitionContents {
-    /// The first offset that is kept.
+    /// The log start offset.
     pub start_offset: i64,
     /// The offset after the last record.
     pub end_offset: i64,
-    /// Bytes on the leader's disk; None when it does not say.
+    /// The size on the leader's disk in bytes, if the leader reports it.
     pub bytes: Option<i64>,
 }
 
 impl Admin {
-    /// What the partitions of these topics hold. All leaders are asked at the same time, once;
-    /// partitions without a leader, and those whose leader does not answer within `limit`, are left
-    /// out.
+    /// Returns the offset range and size of each partition of these topics. Queries all leaders
+    /// concurrently, without retries, and omits partitions that have no leader or whose leader does
+    /// not respond within `limit`.
     #[boxed]
     pub async fn contents(
         &self,
@@ -53,7 +53,7 @@ impl Admin {
         join_all(asked).await.into_iter().flatten().collect()
     }
 
-    /// Of partitions that `leader` leads.
+    /// Queries one leader for the given partitions.
     async fn contents_at(
         &self,
         leader: i32,
@@ -109,7 +109,7 @@ impl Admin {
         let request = DescribeLogDirsRequest::default().with_topics(Some(topics.collect()));
         let connection = self.cluster.broker(broker, Lane::Main).await?;
         let response = self.cluster.send(&connection, &request, deadline).await?;
-        Error::check("ask for sizes", response.error_code, None)?;
+        Error::check("describe the partition sizes", response.error_code, None)?;
         let topics = response
             .results
             .into_iter()

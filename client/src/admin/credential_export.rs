@@ -1,4 +1,5 @@
-//! Exports and imports SCRAM credentials without their passwords. Only Tidelog's brokers do this.
+//! Exports and imports SCRAM credentials without their passwords. Only Tidelog brokers support
+//! this.
 
 use super::users::{hash, number};
 use super::{Admin, ScramCredential, text};
@@ -18,7 +19,7 @@ use tidelog_proto_kafka::scram_keys::{EXPORT, PROBE, ScramKeys, TAG};
 /// guess the password offline, and can impersonate the broker to that user.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ExportedCredential {
-    /// As in `User:NAME`.
+    /// The user name, without the `User:` prefix.
     pub user: String,
     /// The mechanism and the number of iterations.
     pub credential: ScramCredential,
@@ -30,7 +31,7 @@ pub struct ExportedCredential {
     pub server_key: Vec<u8>,
 }
 
-/// Without the keys.
+/// Omits the keys.
 impl fmt::Debug for ExportedCredential {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ExportedCredential")

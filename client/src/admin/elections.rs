@@ -1,4 +1,4 @@
-//! Elections that an operator asks for.
+//! Leader elections requested by an operator.
 
 use super::{Admin, text};
 use crate::boxed;
@@ -9,17 +9,17 @@ use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicN
 use kafka_protocol::protocol::Request;
 use std::collections::BTreeMap;
 
-/// Before this version preferred leaders only are elected.
+/// Earlier versions support only preferred leader elections.
 const FIRST_ELECTION_TYPES: i16 = 1;
 
-/// Who is to lead.
+/// The type of a leader election.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Election {
-    /// The first of a partition's replicas, so that load is spread as it was planned.
+    /// Elects the partition's first replica, which restores the planned load distribution.
     Preferred,
-    /// Any replica that lives, should none be in sync. **Loses records that only the others have.**
-    /// Tidelog never does that, and says so.
+    /// Elects any live replica if none is in sync. **Loses records that only the other replicas
+    /// have.** Tidelog never holds such an election and returns an error.
     Unclean,
 }
 
@@ -34,11 +34,12 @@ impl Election {
 }
 
 impl Admin {
-    /// Elects leaders of some partitions, or of all where there is something to do (`None`).
+    /// Elects leaders for the given partitions, or with `None` for all partitions that need an
+    /// election.
     ///
     /// # Errors
-    /// The outer one when no broker could be asked. For each partition what stood against it, such
-    /// as `ELECTION_NOT_NEEDED` (84) when the right broker leads already.
+    /// The outer result fails if no broker could be reached. Each partition has its own result,
+    /// such as `ELECTION_NOT_NEEDED` (84) if the preferred replica is already the leader.
     #[boxed]
     pub async fn elect_leaders(
         &self,

@@ -1,4 +1,4 @@
-//! Features of the cluster: which levels brokers know, and which are in use (KIP-584).
+//! Supported and finalized feature levels (KIP-584).
 
 use super::{Admin, text};
 use crate::boxed;
@@ -10,25 +10,26 @@ use std::collections::BTreeMap;
 const UPGRADE: i8 = 1;
 const SAFE_DOWNGRADE: i8 = 2;
 
-/// One feature.
+/// A feature and its levels.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Feature {
-    /// As Kafka names it: `group.version`, say.
+    /// Kafka's name for the feature, such as `group.version`.
     pub name: String,
-    /// The levels that the broker asked knows, inclusive.
+    /// The lowest level that the responding broker supports.
     pub min: i16,
-    /// Highest level the broker knows.
+    /// The highest level that the responding broker supports.
     pub max: i16,
-    /// In use in the whole cluster; 0 is "off".
+    /// The level finalized for the cluster; 0 means disabled.
     pub level: i16,
 }
 
 impl Admin {
-    /// The features by name, and the epoch of their levels: it grows with every change.
+    /// Returns the features, sorted by name, and the finalized features epoch, which increases with
+    /// every change.
     ///
     /// # Errors
-    /// When no broker answers.
+    /// Fails if no broker responds.
     #[boxed]
     pub async fn describe_features(&self) -> Result<(Vec<Feature>, i64)> {
         let request = ApiVersionsRequest::default()
@@ -68,10 +69,11 @@ impl Admin {
         Ok((features, response.finalized_features_epoch))
     }
 
-    /// Sets the level of a feature for the whole cluster; with `downgrade` to a lower one.
+    /// Sets a feature's level for the whole cluster. Lowering it requires `downgrade`.
     ///
     /// # Errors
-    /// What the cluster says against it, such as a broker that does not know the level.
+    /// Fails if the cluster rejects the update, for example because a broker does not support the
+    /// level.
     #[boxed]
     pub async fn update_feature(
         &self,

@@ -1,4 +1,4 @@
-//! Many groups at a glance: each coordinator is asked for all of its groups in a few requests, once.
+//! Summarizes many groups with a few batched requests per coordinator, without retries.
 
 use super::groups::{GroupDescription, GroupListing};
 use super::{Admin, text};
@@ -18,24 +18,25 @@ use std::collections::{BTreeMap, HashMap};
 use tidelog_proto_kafka::StreamsGroupDescribeRequest;
 use tokio::time::Instant;
 
-/// In one request, so that answers stay small.
+/// The maximum number of groups per request, which keeps responses small.
 const GROUPS_MAX: usize = 20;
-/// Groups share a request from version 8 on, and name topics by id from version 10 on.
+/// OffsetFetch accepts multiple groups from version 8, and identifies topics by ID from version 10.
 const MANY_GROUPS: std::ops::RangeInclusive<i16> = 8..=9;
 
-/// What is known of a group.
+/// A group's description and committed offsets.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupGlance {
     /// The group and its members.
     pub description: GroupDescription,
-    /// What it has committed.
+    /// The group's committed offsets.
     pub committed: BTreeMap<TopicPartition, CommittedOffset>,
 }
 
 impl Admin {
-    /// Members and offsets of consumer groups that were listed just before. Those that have ended or
-    /// moved since are left out, and those whose coordinator does not answer at once.
+    /// Returns the members and offsets of consumer groups that were just listed. Omits groups that
+    /// have since been deleted or moved to another coordinator, and groups whose coordinator does
+    /// not respond to the first attempt.
     #[boxed]
     pub async fn glance(&self, groups: &[GroupListing]) -> Vec<GroupGlance> {
         let mut parts: BTreeMap<(i32, &str), Vec<&str>> = BTreeMap::new();
@@ -107,7 +108,7 @@ impl Admin {
         self.cluster.send(&connection, request, deadline).await
     }
 
-    /// By the group's name.
+    /// Fetches the committed offsets of several groups in one request, keyed by group ID.
     async fn committed_at_once(
         &self,
         broker: i32,

@@ -1,4 +1,4 @@
-//! Records that one share group gets, and the others that read the topic do not.
+//! Produces records that only one share group receives.
 
 use super::{Admin, text};
 use crate::batch::{self, BatchBuilder, ProducerMark};
@@ -13,21 +13,21 @@ use kafka_protocol::messages::{ProduceRequest, ProduceResponse, TopicName};
 use std::time::{SystemTime, UNIX_EPOCH};
 use tidelog_compression::Compression;
 
-/// The last header of such a record, with the group's name.
+/// The header, last in each record, that names the target group.
 const GROUP: &str = "__dlq.redrive.group";
-/// Later versions name topics by their id.
+/// Later versions identify topics by ID.
 const PRODUCE_VERSION_MAX: i16 = 12;
-/// Every broker that is there has it on disk.
+/// Waits until every available replica has the batch on disk.
 const ACKS_ALL: i16 = -1;
 
 impl Admin {
-    /// Writes records to a partition for one share group, as a single batch: other share groups do
-    /// not get them, if the brokers are Tidelog's. Consumer groups do, as nothing is hidden from
-    /// those. The records' own topic and partition do not matter.
+    /// Writes records to a partition as a single batch addressed to one share group. Tidelog
+    /// brokers do not deliver the batch to other share groups; consumer groups still read it, as
+    /// they read every record. The topic and partition set on the records are ignored.
     ///
     /// # Errors
-    /// What the broker says against it. After a lost connection the records may be there
-    /// nevertheless, and are written again: they may be there twice.
+    /// Fails if the broker rejects the request. After a lost connection the batch is sent again,
+    /// which may duplicate the records.
     #[boxed]
     pub async fn write_for_share_group(
         &self,
@@ -76,7 +76,7 @@ fn check(answer: &ProduceResponse, place: &TopicPartition) -> Result<()> {
     })
 }
 
-/// The batch; None without records.
+/// Encodes the batch, or returns `None` if there are no records.
 fn batch_for(group_id: &str, records: &[Record]) -> Result<Option<Bytes>> {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     let now = since.map_or(0, |since| since.as_millis() as i64);

@@ -1,4 +1,4 @@
-//! Consumer groups: which there are, who is in them, how far they have come.
+//! Lists, describes and deletes consumer groups, and manages their offsets.
 
 use super::streams_groups::{self, StreamsTask};
 use super::{Admin, share_groups, text};
@@ -27,7 +27,7 @@ use std::time::Duration;
 
 /// The state of a group that does not exist.
 const DEAD: &str = "Dead";
-/// Later versions cannot say for how long an offset is kept.
+/// The last OffsetCommit version that has a retention time.
 const LAST_WITH_RETENTION: i16 = 4;
 /// KIP-800.
 const FIRST_LEAVE_WITH_REASON: i16 = 5;
@@ -36,16 +36,18 @@ const FIRST_LEAVE_WITH_REASON: i16 = 5;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupListing {
-    /// The group's name.
+    /// The group ID.
     pub group_id: String,
-    /// Kafka's name of its state, such as `Stable` or `Empty`; empty when the broker is too old.
+    /// Kafka's name for the group's state, such as `Stable` or `Empty`. Empty if the broker is too
+    /// old to report it.
     pub state: String,
-    /// `classic`, `consumer` (KIP-848), `streams` (KIP-1071), `share` (KIP-932) or what else the
-    /// broker says; empty when it is too old.
+    /// The group type: `classic`, `consumer` (KIP-848), `streams` (KIP-1071), `share` (KIP-932) or
+    /// another value from the broker. Empty if the broker is too old to report it.
     pub kind: String,
-    /// `consumer` for consumers, something else for other uses of the classic protocol.
+    /// The protocol type: `consumer` for consumers, another value for other uses of the classic
+    /// protocol.
     pub protocol_type: String,
-    /// The broker that has listed it, as it coordinates the group.
+    /// The ID of the group's coordinator, which listed the group.
     pub coordinator: i32,
 }
 
@@ -53,15 +55,15 @@ pub struct GroupListing {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupDescription {
-    /// The group's name.
+    /// The group ID.
     pub group_id: String,
-    /// Kafka's name of its state.
+    /// Kafka's name for the group's state.
     pub state: String,
     /// `classic`, `consumer` (KIP-848), `streams` (KIP-1071) or `share` (KIP-932).
     pub kind: String,
-    /// Who assigns; empty when nobody does just now.
+    /// The name of the assignor, or empty if none is currently selected.
     pub assignor: String,
-    /// The members, by their id.
+    /// The members, sorted by ID.
     pub members: Vec<GroupMember>,
 }
 
@@ -69,27 +71,28 @@ pub struct GroupDescription {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupMember {
-    /// Given by the coordinator, or chosen by the member.
+    /// The member ID, assigned by the coordinator or chosen by the member.
     pub member_id: String,
-    /// Of a static member.
+    /// The instance ID of a static member.
     pub instance_id: Option<String>,
-    /// The client's name.
+    /// The client ID.
     pub client_id: String,
     /// The client's address as the coordinator sees it.
     pub host: String,
-    /// What it reads.
+    /// The assigned partitions.
     pub partitions: Vec<TopicPartition>,
-    /// What it does in a streams group.
+    /// The member's active tasks in a streams group.
     pub active_tasks: Vec<StreamsTask>,
-    /// In a streams group: tasks whose state it copies, to take over when their member fails.
+    /// The member's standby tasks in a streams group: it replicates their state in order to take
+    /// over if their owner fails.
     pub standby_tasks: Vec<StreamsTask>,
 }
 
 impl Admin {
-    /// Every group of the cluster, by name.
+    /// Lists all groups in the cluster, sorted by ID.
     ///
     /// # Errors
-    /// When a broker cannot be asked.
+    /// Fails if any broker cannot be reached.
     #[boxed]
     pub async fn list_groups(&self) -> Result<Vec<GroupListing>> {
         let mut listings = BTreeMap::new();
@@ -130,17 +133,18 @@ impl Admin {
         Ok(groups.collect())
     }
 
-    /// A group with its members. One that does not exist has the state `Dead` and no members.
+    /// Describes a group and its members. A group that does not exist has the state `Dead` and no
+    /// members.
     ///
     /// # Errors
-    /// When its coordinator cannot be asked.
+    /// Fails if the group's coordinator cannot be reached.
     #[boxed]
     pub async fn describe_group(&self, group_id: &str) -> Result<GroupDescription> {
         let coordinator = Coordinator::new(self.cluster.clone(), Kind::Group, group_id);
         let described = describe_consumer_group(&coordinator).await;
         match described {
             Ok(description) => return Ok(description),
-            // Older brokers, and groups of the classic protocol.
+            // The broker is too old, or the group uses the classic protocol.
             Err(Error::Unsupported { .. }) => {}
             Err(error) if error.code() == Some(ErrorCode::GROUP_ID_NOT_FOUND) => {}
             Err(error) => return Err(error),
@@ -157,10 +161,10 @@ impl Admin {
         Ok(described.unwrap_or(description))
     }
 
-    /// What a group has committed, of all partitions.
+    /// Returns a group's committed offsets for all partitions.
     ///
     /// # Errors
-    /// When its coordinator cannot be asked.
+    /// Fails if the group's coordinator cannot be reached.
     #[boxed]
     pub async fn group_offsets(
         &self,
@@ -173,7 +177,7 @@ impl Admin {
     /// Commits offsets for a group that has no members.
     ///
     /// # Errors
-    /// [`ErrorCode::NON_EMPTY_GROUP`] when it has members.
+    /// [`ErrorCode::NON_EMPTY_GROUP`] if the group has members.
     #[boxed]
     pub async fn alter_group_offsets(
         &self,
@@ -190,14 +194,13 @@ impl Admin {
         })
     }
 
-    /// Notes offsets for a group that has no members, each with what is to be remembered beside it.
-    /// They are kept for so long even if nobody uses the group;
-    /// [`alter_group_offsets`](Admin::alter_group_offsets) leaves that to
-    /// `offsets.retention.minutes`.
+    /// Commits offsets with metadata for a group that has no members. The offsets are retained for
+    /// `keep` even if the group stays unused, whereas
+    /// [`alter_group_offsets`](Admin::alter_group_offsets) relies on `offsets.retention.minutes`.
     ///
     /// # Errors
-    /// [`ErrorCode::NON_EMPTY_GROUP`] when it has members, `OffsetMetadataTooLarge` for more than
-    /// the broker's `offset.metadata.max.bytes`.
+    /// [`ErrorCode::NON_EMPTY_GROUP`] if the group has members; `OffsetMetadataTooLarge` if the
+    /// metadata exceeds the broker's `offset.metadata.max.bytes`.
     #[boxed]
     pub async fn keep_group_offsets(
         &self,
@@ -236,19 +239,19 @@ impl Admin {
                     }
                     code => code,
                 };
-                let what = format!("note the offsets of group {group_id:?}");
+                let what = format!("commit the offsets of group {group_id:?}");
                 Error::check(what, code.0, None)
             })
         };
         let coordinator = Coordinator::new(self.cluster.clone(), Kind::Group, group_id);
-        let noted = coordinator.call("note the offsets", LAST_WITH_RETENTION, build, check);
+        let noted = coordinator.call("commit the offsets", LAST_WITH_RETENTION, build, check);
         noted.await.map(drop)
     }
 
-    /// Deletes what a group has committed for some partitions.
+    /// Deletes a group's committed offsets for the given partitions.
     ///
     /// # Errors
-    /// [`ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC`] while members read the topic.
+    /// [`ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC`] while members are subscribed to the topic.
     #[boxed]
     pub async fn delete_group_offsets(
         &self,
@@ -283,14 +286,13 @@ impl Admin {
         deleted.await.map(|_| ())
     }
 
-    /// Takes members out of a group of the classic protocol, those of
-    /// [`describe_group`](Admin::describe_group) or some of them; the group rebalances at once. A
-    /// member that lives joins again with its next heartbeat, so stop it first. As Kafka's
-    /// `removeMembersFromConsumerGroup` (KIP-345, KIP-571).
+    /// Removes members, as returned by [`describe_group`](Admin::describe_group), from a classic
+    /// group, which rebalances immediately. A live member rejoins on its next heartbeat, so stop it
+    /// first. Equivalent to Kafka's `removeMembersFromConsumerGroup` (KIP-345, KIP-571).
     ///
     /// # Errors
-    /// [`ErrorCode::UNKNOWN_MEMBER_ID`] when one of them is not in the group (any more); the others
-    /// are taken out then.
+    /// [`ErrorCode::UNKNOWN_MEMBER_ID`] if a member is not in the group. The other members are
+    /// still removed.
     #[boxed]
     pub async fn remove_group_members(
         &self,
@@ -306,7 +308,7 @@ impl Admin {
                 .with_members(members.collect())
         };
         let check = |response: &LeaveGroupResponse| {
-            let what = |member: &str| format!("take member {member:?} out of group {group_id:?}");
+            let what = |member: &str| format!("remove member {member:?} from group {group_id:?}");
             Error::check(what("-"), response.error_code, None)?;
             response.members.iter().try_for_each(|member| {
                 let instance = member.group_instance_id.as_deref();
@@ -317,15 +319,15 @@ impl Admin {
         if members.is_empty() {
             return Ok(());
         }
-        let left = coordinator.call("take members out of the group", i16::MAX, build, check);
+        let left = coordinator.call("remove members from the group", i16::MAX, build, check);
         left.await.map(|_| ())
     }
 
-    /// Deletes a group that has no members, with its offsets.
+    /// Deletes a group that has no members, including its offsets.
     ///
     /// # Errors
-    /// [`ErrorCode::NON_EMPTY_GROUP`] when it has members, [`ErrorCode::GROUP_ID_NOT_FOUND`] when
-    /// there is no such group.
+    /// [`ErrorCode::NON_EMPTY_GROUP`] if the group has members; [`ErrorCode::GROUP_ID_NOT_FOUND`]
+    /// if it does not exist.
     #[boxed]
     pub async fn delete_group(&self, group_id: &str) -> Result<()> {
         let coordinator = Coordinator::new(self.cluster.clone(), Kind::Group, group_id);
@@ -344,7 +346,7 @@ impl Admin {
     }
 }
 
-/// None when the broker has no such group, or no groups of that type.
+/// Returns `None` if the group does not exist or the broker does not support its type.
 fn if_there(described: Result<GroupDescription>) -> Result<Option<GroupDescription>> {
     match described {
         Err(Error::Unsupported { .. }) => Ok(None),
@@ -353,7 +355,8 @@ fn if_there(described: Result<GroupDescription>) -> Result<Option<GroupDescripti
     }
 }
 
-/// How a request to leave names a member: static ones by their instance, as their id changes.
+/// Identifies a member in a LeaveGroup request. A static member is identified by its instance ID,
+/// because its member ID changes.
 fn identity(member: &GroupMember, reason: &str, version: i16) -> MemberIdentity {
     let identity = match &member.instance_id {
         Some(instance) => MemberIdentity::default().with_group_instance_id(Some(text(instance))),
@@ -420,7 +423,7 @@ async fn describe_classic_group(coordinator: &Coordinator) -> Result<GroupDescri
     let check = |response: &DescribeGroupsResponse| {
         let mut groups = response.groups.iter();
         groups.try_for_each(|group| {
-            // Newer versions say so, older ones describe a dead group.
+            // Newer versions return GROUP_ID_NOT_FOUND; older ones describe a dead group.
             let gone = ErrorCode(group.error_code) == ErrorCode::GROUP_ID_NOT_FOUND;
             let what = format!("describe group {:?}", coordinator.name());
             Error::check(what, if gone { 0 } else { group.error_code }, None)

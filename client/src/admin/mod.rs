@@ -1,12 +1,6 @@
-//! Administration: topics here and in `new_topics`, brokers that leave in `brokers`, settings in `configs`, elections
-//! of leaders in `elections`, feature levels in `features`, consumer groups in `groups`, many of them
-//! at a time in `glances`, those of Kafka Streams in `streams_groups`, share groups in
-//! `share_groups` and what only one of them gets in `group_copies`, what brokers hold of partitions
-//! in `partitions` and of whole topics in `contents`, who reads a topic in `readers`, the metadata
-//! quorum in `quorum`, partitions that move in `reassignments`, records to look at in `records`,
-//! transactions in `transactions`.
-//! Who may do what: users in `users`, their rights in `rules`, how much of it in `quotas`,
-//! delegation tokens in `tokens`.
+//! The admin client. This module deletes and describes topics; each submodule adds the [`Admin`]
+//! methods for one area, such as configs, groups, reassignments, transactions, users, ACLs or
+//! quotas.
 
 mod brokers;
 mod configs;
@@ -73,22 +67,22 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// From this version on topics to delete are listed as states, before as names.
+/// The first DeleteTopics version that lists topics as `DeleteTopicState` instead of by name.
 const FIRST_DELETE_BY_STATE: i16 = 6;
 
 /// The cluster and its brokers.
 #[derive(Debug, Clone)]
 pub struct ClusterInfo {
-    /// Chosen when the cluster was formed; the same for ever.
+    /// The cluster ID, assigned when the cluster was formed. It never changes.
     pub id: String,
-    /// The broker that carries out changes of topics; None during an election. Brokers of Apache
-    /// Kafka in KRaft mode name any of them, and each passes changes on.
+    /// The broker that applies topic changes, or `None` during an election. Apache Kafka in KRaft
+    /// mode names an arbitrary broker, which forwards the changes.
     pub controller: Option<i32>,
-    /// The brokers that are up, by id.
+    /// The live brokers, sorted by ID.
     pub brokers: Vec<BrokerInfo>,
 }
 
-/// Administers a cluster. Every call has the client's call timeout as its deadline.
+/// The admin client. The deadline of each call is the client's call timeout.
 #[derive(Debug, Clone)]
 pub struct Admin {
     cluster: Cluster,
@@ -103,21 +97,25 @@ fn topic_name(name: &str) -> TopicName {
 }
 
 impl Admin {
+    /// Connects to the cluster.
+    ///
     /// # Errors
-    /// [`Error::NoBroker`] when no bootstrap address answers.
+    /// [`Error::NoBroker`] if no bootstrap server responds.
     #[boxed]
     pub async fn new(client: ClientConfig) -> Result<Admin> {
         let cluster = Cluster::connect(client).await?;
         Ok(Admin { cluster })
     }
 
-    /// Deletes topics with all their records.
+    /// Deletes topics and all their records.
     ///
-    /// A broker that was asked and did not answer may do it late: [`Admin::delete_topic_by_id`]
-    /// cannot hit a topic that has got the name meanwhile.
+    /// A broker that did not respond may still apply the request later. Use
+    /// [`Admin::delete_topic_by_id`] to avoid deleting a topic that was recreated under the same
+    /// name in the meantime.
     ///
     /// # Errors
-    /// The outer one when no broker could be asked; one for each topic otherwise.
+    /// The outer result fails if no broker could be reached. Otherwise each topic has its own
+    /// result.
     #[boxed]
     pub async fn delete_topics(&self, names: &[String]) -> Result<Vec<(String, Result<()>)>> {
         let all = names.iter().cloned().collect();
@@ -133,11 +131,11 @@ impl Admin {
         .await
     }
 
-    /// Deletes the topic that has this id, and no other one that may have its name by now.
+    /// Deletes the topic with this ID, and never another topic that has since taken its name.
     ///
     /// # Errors
-    /// [`Error::UnknownTopic`] when there is no topic with that id (any more);
-    /// [`Error::Unsupported`] when the broker is too old to be told ids (before Kafka 2.8).
+    /// [`Error::UnknownTopic`] if no topic has this ID; [`Error::Unsupported`] if the broker cannot
+    /// delete topics by ID (before Kafka 2.8).
     #[boxed]
     pub async fn delete_topic_by_id(&self, id: [u8; 16]) -> Result<()> {
         let id = uuid::Uuid::from_bytes(id);
@@ -159,7 +157,7 @@ impl Admin {
         }
     }
 
-    /// Asks once for topics to be deleted.
+    /// Sends one DeleteTopics request, without retries.
     async fn try_delete(
         &self,
         states: &[DeleteTopicState],
@@ -189,37 +187,37 @@ impl Admin {
         Ok(results.collect())
     }
 
-    /// Every topic, by name.
+    /// Lists all topics, sorted by name.
     ///
     /// # Errors
-    /// When no broker answers.
+    /// Fails if no broker responds.
     #[boxed]
     pub async fn list_topics(&self) -> Result<Vec<Arc<TopicInfo>>> {
         self.cluster.all_topics().await
     }
 
-    /// Those of these topics that exist, in the order of the names.
+    /// Returns the named topics that exist, in the order of `names`.
     ///
     /// # Errors
-    /// When no broker answers.
+    /// Fails if no broker responds.
     #[boxed]
     pub async fn existing_topics(&self, names: &[String]) -> Result<Vec<Arc<TopicInfo>>> {
         self.cluster.existing_topics(names).await
     }
 
-    /// One topic with its partitions.
+    /// Describes a topic and its partitions.
     ///
     /// # Errors
-    /// [`Error::UnknownTopic`] when it does not exist.
+    /// [`Error::UnknownTopic`] if the topic does not exist.
     #[boxed]
     pub async fn describe_topic(&self, name: &str) -> Result<Arc<TopicInfo>> {
         self.cluster.topic_now(name).await
     }
 
-    /// Gives a topic more partitions, up to `total`.
+    /// Increases a topic's partition count to `total`.
     ///
     /// # Errors
-    /// What the broker says against it.
+    /// Fails if the broker rejects the request.
     #[boxed]
     pub async fn add_partitions(&self, topic: &str, total: i32) -> Result<()> {
         let request = CreatePartitionsRequest::default()
@@ -245,8 +243,9 @@ impl Admin {
         Ok(())
     }
 
-    /// Waits for news of added partitions, which takes a moment to reach every broker: whoever asks
-    /// for the topic next expects them. That they are there is known already.
+    /// Waits until the metadata shows the added partitions. The change has already succeeded but
+    /// takes a moment to reach every broker, and the caller's next metadata request expects to see
+    /// it.
     async fn await_partitions(&self, topic: &str, total: i32) {
         const PAUSE: Duration = Duration::from_millis(20);
         let known = async {
@@ -260,10 +259,10 @@ impl Admin {
         let _ = tokio::time::timeout(limit, known).await;
     }
 
-    /// The cluster as one broker sees it.
+    /// Describes the cluster as one broker sees it.
     ///
     /// # Errors
-    /// When no broker answers.
+    /// Fails if no broker responds.
     #[boxed]
     pub async fn describe_cluster(&self) -> Result<ClusterInfo> {
         let mut retry = self.cluster.retry("describe the cluster");
@@ -297,10 +296,10 @@ impl Admin {
         })
     }
 
-    /// The offset of each place: topic, partition, and what is asked for.
+    /// Looks up the offset for each (topic, partition, position).
     ///
     /// # Errors
-    /// When one cannot be found before the call's deadline.
+    /// Fails if an offset cannot be found before the call's deadline.
     pub async fn offsets(
         &self,
         places: impl IntoIterator<Item = (String, i32, StartPosition)>,
@@ -310,11 +309,11 @@ impl Admin {
         Ok(found.into_iter().map(|((t, p), o)| (t, p, o)).collect())
     }
 
-    /// The same for who reads committed records only: partitions end before the first transaction
-    /// that is open.
+    /// Like [`Admin::offsets`], but with `read_committed` isolation: a partition ends at its last
+    /// stable offset.
     ///
     /// # Errors
-    /// When one cannot be found before the call's deadline.
+    /// Fails if an offset cannot be found before the call's deadline.
     pub async fn committed_offsets(
         &self,
         places: impl IntoIterator<Item = (String, i32, StartPosition)>,
@@ -325,15 +324,15 @@ impl Admin {
         Ok(found.into_iter().map(|((t, p), o)| (t, p, o)).collect())
     }
 
-    /// How long a broker may work on a request: less than this client waits, so that the response
-    /// arrives before the request is sent again.
+    /// The timeout to send to the broker. It is shorter than the client's request timeout, so that
+    /// the response arrives before the client retries.
     fn broker_timeout_ms(&self) -> i32 {
         let limit = self.cluster.config().request_timeout / 10 * 9;
         limit.as_millis().try_into().unwrap_or(i32::MAX)
     }
 
-    /// Asks the controller, and again while there is no answer, or `read` finds an error in it that
-    /// may pass.
+    /// Sends a request to the controller. Retries if there is no response or `read` returns a
+    /// retriable error.
     async fn ask_controller<R: Request + 'static, T>(
         &self,
         what: &'static str,
@@ -355,8 +354,8 @@ impl Admin {
         }
     }
 
-    /// Asks for something to be done with topics, by name, and again for those of which it may still
-    /// come: other topics need not wait for a new controller twice.
+    /// Runs an operation on the named topics and retries it only for topics that failed with a
+    /// retriable error, so that the other topics do not wait for a new controller twice.
     async fn until_settled<F>(
         &self,
         what: &'static str,
@@ -396,13 +395,14 @@ impl Admin {
         }
     }
 
-    /// Learns the controller anew; the attempt that follows tells why, should this fail.
+    /// Refreshes the metadata to find the controller. A failure is ignored because the next attempt
+    /// reports it.
     async fn look_again(&self) {
         let _ = self.cluster.refresh().await;
     }
 }
 
-/// The controller knows every topic: that it does not is an answer, not a reason to ask again.
+/// Makes an unknown topic a final error: the controller knows every topic, so a retry cannot help.
 fn as_unknown_topic(error: Error, topic: &str) -> Error {
     match error.code() {
         Some(code) if code.is_unknown_topic() => Error::UnknownTopic {
@@ -415,6 +415,6 @@ fn as_unknown_topic(error: Error, topic: &str) -> Error {
 fn left_out(connection: &crate::connection::Connection, name: &str) -> Error {
     Error::Malformed {
         address: connection.address().clone(),
-        reason: format!("{name:?} is not in the answer"),
+        reason: format!("{name:?} is missing from the response"),
     }
 }

@@ -1,4 +1,4 @@
-//! Topics that are to be.
+//! Creates topics.
 
 use super::{Admin, left_out, text, topic_name};
 use crate::boxed;
@@ -14,13 +14,14 @@ use tokio::time::Instant;
 pub struct NewTopic {
     /// 1 to 249 characters of `a-z A-Z 0-9 . _ -`, neither `.` nor `..`.
     pub name: String,
-    /// None: the cluster's `num.partitions`.
+    /// The partition count. `None` uses the cluster's `num.partitions`.
     pub partitions: Option<i32>,
-    /// None: the cluster's `default.replication.factor`.
+    /// The replication factor. `None` uses the cluster's `default.replication.factor`.
     pub replication_factor: Option<i16>,
-    /// Names and values of the topic's own settings.
+    /// The topic's config overrides, as names and values.
     pub configs: Vec<(String, String)>,
-    /// Brokers of each partition, the preferred leader first; excludes the two counts.
+    /// The replicas of each partition, preferred leader first. Mutually exclusive with `partitions`
+    /// and `replication_factor`.
     pub assignments: Vec<Vec<i32>>,
 }
 
@@ -47,11 +48,11 @@ impl NewTopic {
 }
 
 impl Admin {
-    /// Creates a topic, or only checks whether it could be.
+    /// Creates a topic, or with `validate_only` only validates the request.
     ///
     /// # Errors
-    /// What the broker says against it, such as `TopicAlreadyExists`; after a lost connection that
-    /// may be the echo of an attempt that succeeded.
+    /// Fails if the broker rejects the request, for example with `TopicAlreadyExists`. After a lost
+    /// connection, that error may mean that an earlier attempt succeeded.
     #[boxed]
     pub async fn create_topic(&self, topic: &NewTopic, validate_only: bool) -> Result<()> {
         let topics = std::slice::from_ref(topic);
@@ -59,11 +60,11 @@ impl Admin {
         created.into_iter().next().map_or(Ok(()), |(_, one)| one)
     }
 
-    /// Creates topics in one request, or only checks whether they could be: one result for each.
-    /// Thousands take brokers longer than a call may; hundreds do not.
+    /// Creates or validates topics in one request and returns a result for each. Hundreds of topics
+    /// fit within the call timeout; thousands do not.
     ///
     /// # Errors
-    /// The outer one when no broker could be asked; for each topic otherwise, as with
+    /// The outer result fails if no broker could be reached. Otherwise each topic fails as in
     /// [`Admin::create_topic`].
     #[boxed]
     pub async fn create_topics(
@@ -84,7 +85,7 @@ impl Admin {
         .await
     }
 
-    /// Asks once.
+    /// Sends one CreateTopics request, without retries.
     async fn try_create(
         &self,
         topics: &[&NewTopic],
@@ -123,7 +124,7 @@ mod tests {
     use parking_lot::Mutex;
     use std::sync::Arc;
 
-    /// As when the controller dies while it creates some.
+    /// Simulates a controller that fails partway through a request.
     #[tokio::test(start_paused = true)]
     async fn only_topics_that_may_still_be_created_are_asked_for_again() {
         let asked_for = Arc::new(Mutex::new(Vec::<Vec<String>>::new()));

@@ -1,4 +1,4 @@
-//! What the brokers hold of partitions: deleting records, producers that write, bytes on disk.
+//! Deletes records, and describes the producers and log directories of partitions.
 
 use super::{Admin, text};
 use crate::boxed;
@@ -14,21 +14,22 @@ use kafka_protocol::messages::{
 };
 use std::collections::{BTreeMap, HashMap};
 
-/// A producer that a partition remembers.
+/// A producer's state in a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PartitionProducer {
-    /// Its id.
+    /// The producer ID.
     pub producer_id: i64,
-    /// Its epoch.
+    /// The producer epoch.
     pub producer_epoch: i32,
-    /// The sequence of its last record; None when none is known.
+    /// The sequence number of the producer's last record, if known.
     pub last_sequence: Option<i32>,
-    /// When it last wrote, in milliseconds since 1970; None when that is not known.
+    /// The time of the producer's last write in milliseconds since the Unix epoch, if known.
     pub last_timestamp_ms: Option<i64>,
-    /// The epoch of the coordinator that ended its last transaction here; None when there was none.
+    /// The epoch of the coordinator that ended the producer's last transaction in this partition,
+    /// if any.
     pub coordinator_epoch: Option<i32>,
-    /// Where its open transaction begins in the partition; None when none is open there.
+    /// The first offset of the producer's open transaction in this partition, if any.
     pub transaction_start: Option<i64>,
 }
 
@@ -36,26 +37,27 @@ pub struct PartitionProducer {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ReplicaOnDisk {
-    /// The broker.
+    /// The broker ID.
     pub broker: i32,
-    /// The broker's folder.
+    /// The log directory.
     pub folder: String,
     /// The partition.
     pub partition: TopicPartition,
-    /// Bytes it takes.
+    /// The replica's size in bytes.
     pub bytes: i64,
-    /// Records by which it is behind the partition's end.
+    /// The number of records by which the replica lags the partition's end.
     pub lag_records: i64,
 }
 
 impl Admin {
-    /// Deletes the records before an offset; `None` deletes all that are there. Returns where each
-    /// partition then begins.
+    /// Deletes the records before each offset; `None` deletes all current records. Returns each
+    /// partition's new log start offset.
     ///
     /// # Errors
-    /// [`ErrorCode::OFFSET_OUT_OF_RANGE`](crate::ErrorCode) for an offset after the end,
-    /// [`ErrorCode::POLICY_VIOLATION`](crate::ErrorCode) when the topic's `cleanup.policy` does not
-    /// delete. Some partitions may be done then; doing it again does no harm.
+    /// [`ErrorCode::OFFSET_OUT_OF_RANGE`](crate::ErrorCode) for an offset past the end;
+    /// [`ErrorCode::POLICY_VIOLATION`](crate::ErrorCode) if the topic's `cleanup.policy` does not
+    /// include `delete`. Some partitions may already have been truncated; repeating the call is
+    /// safe.
     #[boxed]
     pub async fn delete_records(
         &self,
@@ -73,7 +75,7 @@ impl Admin {
         Ok(done)
     }
 
-    /// One attempt at those that are not done.
+    /// Makes one attempt for the partitions that are not yet in `done`.
     async fn delete_some(
         &self,
         before: &BTreeMap<TopicPartition, Option<i64>>,
@@ -121,10 +123,10 @@ impl Admin {
         Ok(())
     }
 
-    /// The producers that a partition's leader remembers, by id.
+    /// Returns the producers for which the partition's leader has state, sorted by ID.
     ///
     /// # Errors
-    /// When there is no such partition, or its leader cannot be asked.
+    /// Fails if the partition does not exist or its leader cannot be reached.
     #[boxed]
     pub async fn describe_producers(
         &self,
@@ -170,13 +172,13 @@ impl Admin {
         Ok(producers)
     }
 
-    /// Every replica on the disk of one broker, by partition.
+    /// Returns all replicas on a broker's disk, sorted by partition.
     ///
     /// # Errors
-    /// When the broker cannot be asked.
+    /// Fails if the broker cannot be reached.
     #[boxed]
     pub async fn describe_log_dirs(&self, broker: i32) -> Result<Vec<ReplicaOnDisk>> {
-        let mut retry = self.cluster.retry("describe the log folders");
+        let mut retry = self.cluster.retry("describe the log directories");
         let response = loop {
             let attempt = async {
                 let connection = self.cluster.broker(broker, Lane::Main).await?;
@@ -184,7 +186,7 @@ impl Admin {
                 let sent = self.cluster.send(&connection, &request, retry.deadline());
                 let response = sent.await?;
                 for folder in &response.results {
-                    let what = format!("describe the log folders of broker {broker}");
+                    let what = format!("describe the log directories of broker {broker}");
                     Error::check(what, folder.error_code, None)?;
                 }
                 Ok(response)

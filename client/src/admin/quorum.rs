@@ -1,4 +1,4 @@
-//! The metadata quorum: who votes on the cluster's metadata, and how far each voter is.
+//! Describes the metadata quorum: its voters and their replication progress.
 
 use super::{Admin, left_out, text};
 use crate::boxed;
@@ -9,33 +9,33 @@ use kafka_protocol::messages::{DescribeQuorumRequest, TopicName};
 
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
-/// One replica of the metadata.
+/// A replica of the metadata log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct QuorumReplica {
-    /// The broker that has it.
+    /// The ID of the broker that hosts the replica.
     pub id: i32,
-    /// The offset behind its last record; None while the leader has not heard of it.
+    /// The log end offset, or `None` until the leader has heard from the replica.
     pub log_end: Option<i64>,
-    /// When it last answered the leader, in milliseconds since 1970.
+    /// When the replica last responded to the leader, in milliseconds since the Unix epoch.
     pub last_fetch_ms: Option<i64>,
-    /// The last time it was known to have all that the leader had, in milliseconds since 1970.
+    /// When the replica was last caught up with the leader, in milliseconds since the Unix epoch.
     pub last_caught_up_ms: Option<i64>,
 }
 
-/// The replicas of the metadata as their leader sees them.
+/// The metadata quorum as its leader sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MetadataQuorum {
-    /// The broker that leads it.
+    /// The leader's broker ID.
     pub leader: i32,
-    /// Grows with every election; the Raft term.
+    /// The Raft term, which increases with every election.
     pub leader_epoch: i32,
-    /// What is below is committed.
+    /// Records below this offset are committed.
     pub high_watermark: i64,
-    /// Those a majority of which commits and elects.
+    /// The voters. Commits and elections require a majority of them.
     pub voters: Vec<QuorumReplica>,
-    /// Those that follow without a vote.
+    /// The non-voting replicas.
     pub observers: Vec<QuorumReplica>,
 }
 
@@ -54,10 +54,10 @@ fn replicas(states: Vec<ReplicaState>) -> Vec<QuorumReplica> {
 }
 
 impl Admin {
-    /// Who votes on the metadata, and how far each is.
+    /// Describes the metadata quorum and each replica's progress.
     ///
     /// # Errors
-    /// When no leader can be asked before the call's deadline.
+    /// Fails if no leader can be reached before the call's deadline.
     #[boxed]
     pub async fn describe_quorum(&self) -> Result<MetadataQuorum> {
         let topic = TopicData::default()

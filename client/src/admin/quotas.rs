@@ -1,4 +1,4 @@
-//! Quotas: how much users, clients and addresses may ask of each broker.
+//! Client quotas: per-broker limits for users, client IDs and IP addresses.
 
 use super::{Admin, text};
 use crate::boxed;
@@ -13,24 +13,24 @@ const USER: &str = "user";
 const CLIENT_ID: &str = "client-id";
 const IP: &str = "ip";
 
-/// One, or each that has no quota of its own.
+/// A specific entity name, or the default entity.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum QuotaName {
-    /// Each that has none of its own.
+    /// The default, which applies to every entity without a quota of its own.
     Default,
-    /// The one of that name.
+    /// The entity with this name.
     Of(String),
 }
 
-/// Whom a quota is for: a user, a client id, both together, or an address.
+/// The entity that a quota applies to: a user, a client ID, both together, or an IP address.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub struct QuotaEntity {
-    /// A user.
+    /// The user.
     pub user: Option<QuotaName>,
-    /// What clients call themselves.
+    /// The client ID.
     pub client_id: Option<QuotaName>,
-    /// An address; goes with no other.
+    /// The IP address. Cannot be combined with the other fields.
     pub ip: Option<QuotaName>,
 }
 
@@ -56,7 +56,8 @@ impl QuotaEntity {
         self
     }
 
-    /// Kafka's names of the parts that there are, each with its name; None is the default.
+    /// Returns Kafka's entity type and the name of each component that is set. A name of `None` is
+    /// the default entity.
     pub fn parts(&self) -> impl Iterator<Item = (&'static str, Option<&str>)> {
         let parts = [
             (USER, &self.user),
@@ -71,7 +72,7 @@ impl QuotaEntity {
     }
 }
 
-/// As people say it: `user "ann" with client "app"`.
+/// Formats the entity as `user "ann" with client "app"`.
 impl fmt::Display for QuotaEntity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (at, (part, name)) in self.parts().enumerate() {
@@ -86,24 +87,24 @@ impl fmt::Display for QuotaEntity {
     }
 }
 
-/// The limits of an entity, by Kafka's names.
+/// The quotas of an entity.
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub struct Quota {
-    /// Whom it is for.
+    /// The entity that the quotas apply to.
     pub entity: QuotaEntity,
-    /// `producer_byte_rate` and `consumer_byte_rate` in bytes a second, `request_percentage` of one
-    /// thread's time, `controller_mutation_rate` in partitions a second,
-    /// `connection_creation_rate` a second.
+    /// The limits by Kafka's quota key: `producer_byte_rate` and `consumer_byte_rate` in bytes per
+    /// second, `request_percentage` of one thread's time, `controller_mutation_rate` in partitions
+    /// per second, `connection_creation_rate` in connections per second.
     pub limits: BTreeMap<String, f64>,
 }
 
 impl Admin {
-    /// The quotas of an entity, with those of entities that name more beside it; all for one that
-    /// names nothing. In order.
+    /// Returns the sorted quotas of an entity and of all entities that have additional components.
+    /// An empty entity matches all quotas.
     ///
     /// # Errors
-    /// What the cluster says against it.
+    /// Fails if the cluster rejects the request.
     #[boxed]
     pub async fn describe_quotas(&self, of: &QuotaEntity) -> Result<Vec<Quota>> {
         const IS: i8 = 0;
@@ -144,10 +145,10 @@ impl Admin {
         described.await
     }
 
-    /// Sets limits of an entity, and takes back those that are None; its others stay.
+    /// Sets an entity's quotas and removes those given as `None`. Its other quotas are unchanged.
     ///
     /// # Errors
-    /// What the cluster says against it.
+    /// Fails if the cluster rejects the request.
     #[boxed]
     pub async fn alter_quotas(
         &self,
