@@ -1,4 +1,4 @@
-//! Applies what is committed in a group, and tells who has proposed it.
+//! Applies the committed entries of a Raft group and returns the results to their proposers.
 
 use crate::copying::Copying;
 use crate::events::Event;
@@ -16,22 +16,22 @@ use tidelog_storage::error::StorageError;
 use tidelog_storage::ids::Offset;
 use tidelog_storage::log::PartitionLog;
 
-/// Entries and bytes that are applied at a time.
+/// Maximum entries and bytes applied in one step.
 const ENTRIES_MAX: u64 = 512;
 const BYTES_MAX: usize = 8 << 20;
-/// How long a full disk is left alone.
+/// Delay before retrying a write to a full disk.
 const DISK_RETRY: Duration = Duration::from_millis(200);
 
-/// What is to be applied.
+/// Pending work for the state machine.
 #[derive(Default)]
 pub struct Applying {
-    /// Everything before this.
+    /// Exclusive end index of the entries to apply.
     until: u64,
-    /// A copy replaces what is here first.
+    /// A snapshot to install first, and the leader that sent it.
     copy: Option<(BrokerId, Manifest)>,
-    /// Somebody is at it, or will be.
+    /// A task is applying entries, or is scheduled to.
     is_busy: bool,
-    /// It waits for room on the disk.
+    /// Applying is blocked until the disk has free space.
     is_full: bool,
 }
 
@@ -42,7 +42,7 @@ enum Next {
 }
 
 impl Group {
-    /// All before `end` is committed.
+    /// Schedules the entries before `end`, which are committed, to be applied.
     pub(crate) fn apply_to(self: &Arc<Self>, end: u64) {
         let mut applying = self.applying.lock();
         applying.until = end;
@@ -51,7 +51,8 @@ impl Group {
         }
     }
 
-    /// Has this replica get what `manifest` names, after what is being applied.
+    /// Schedules installation of the snapshot described by `manifest`, after the current apply
+    /// step.
     pub(crate) fn copy(self: &Arc<Self>, from: BrokerId, manifest: Manifest) {
         let mut applying = self.applying.lock();
         applying.copy = Some((from, manifest));
@@ -64,13 +65,13 @@ impl Group {
         self.applying.lock().is_busy
     }
 
-    /// Applies all that is to be applied, for whoever is busy with it.
+    /// Applies all pending work. Called by the task that owns `is_busy`.
     pub(crate) fn apply(self: &Arc<Self>) {
         let applied = catch_unwind(AssertUnwindSafe(|| self.apply_all()));
         let reason = match applied {
             Ok(Ok(())) => return,
             Ok(Err(error)) => error.to_string(),
-            Err(_) => "a defect".to_owned(),
+            Err(_) => "internal error (panic)".to_owned(),
         };
         self.end(&reason);
         self.applying.lock().is_busy = false;
@@ -108,18 +109,18 @@ impl Group {
         }
     }
 
-    /// False when it has to wait for the disk: a task goes on after that.
+    /// Returns false if applying must wait for the disk; a spawned task then resumes it.
     fn apply_some(self: &Arc<Self>, end: u64) -> io::Result<bool> {
         let first = self.machine.applied_end();
         let end = end.min(first + ENTRIES_MAX);
         let Some(mut run) = self.log.read(first, end, BYTES_MAX) else {
-            let gone = || io::Error::other(format!("entry {first} is gone"));
+            let gone = || io::Error::other(format!("entry {first} is missing from the Raft log"));
             return match self.log.is_closed() {
                 true => Err(crate::state_machine::stopped()),
                 false => Err(gone()),
             };
         };
-        // What a new start removes is known only when all before it is applied.
+        // The effect of a new log start offset is known only once all earlier entries are applied.
         let before_start = run.iter().skip(1).take_while(|e| log_start_of(e).is_none());
         run.truncate(1 + before_start.count());
         if let Some(offset) = run.first().and_then(log_start_of)
@@ -135,7 +136,7 @@ impl Group {
             return Ok(false);
         };
         if std::mem::take(&mut self.applying.lock().is_full) {
-            tracing::info!(group = self.id.0, "committed records are written again");
+            tracing::info!(group = self.id.0, "resumed writing committed records");
         }
         self.log.note_applied(self.machine.applied_index());
         let run = &run[..replies.len()];
@@ -146,7 +147,7 @@ impl Group {
         Ok(true)
     }
 
-    /// Goes on in a while. What is committed stays so.
+    /// Retries after a delay. The entries remain committed in the meantime.
     fn wait_for_room(self: &Arc<Self>) {
         if !std::mem::replace(&mut self.applying.lock().is_full, true) {
             let why = match open_files::are_scarce() {
@@ -166,7 +167,8 @@ impl Group {
         });
     }
 
-    /// Waits for the disk where that holds up no other group, and goes on.
+    /// Does the disk work for a new log start offset without blocking other groups, then resumes
+    /// applying.
     async fn prepare_start(self: Arc<Self>, log: Arc<PartitionLog>, offset: Offset) {
         let host = &self.context.transport.host;
         match host.disk_work(move || log.prepare_start(offset)).await {

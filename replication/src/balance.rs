@@ -1,5 +1,4 @@
-//! Brings leadership to where it belongs: to the preferred replicas that are back, and away from
-//! brokers in maintenance.
+//! Leader balancing: moves leadership back to preferred replicas and off brokers in maintenance.
 
 use crate::group::Group;
 use crate::ids::BrokerId;
@@ -13,20 +12,21 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 const BALANCE_INTERVAL: Duration = Duration::from_millis(1000);
-/// Leadership that was handed over and not taken by then goes to any living replica.
+/// If a leader transfer has not completed within this time, any live replica becomes the target.
 const STUCK_AFTER: Duration = Duration::from_millis(900);
 const TRANSFERS_MAX: usize = 50;
-/// Leaders tell of commits by themselves sooner than that.
+/// Delay before a follower asks for the commit index. The leader normally sends it sooner.
 const ASK_AFTER: Duration = Duration::from_secs(5);
-/// How long a leader may take to prove that it leads.
+/// Timeout for the leader to confirm its leadership.
 const BARRIER_LIMIT: Duration = Duration::from_secs(2);
 
-/// Hands leadership to preferred replicas that are back and caught up (with `rebalance`), away from
-/// this broker while it is in maintenance, sees to it that what was handed over is taken, and
-/// brings followers up to what is committed, until `stop`.
+/// Runs until `stop`. Transfers leadership to preferred replicas that have caught up (if
+/// `rebalance` is set) and off this broker while it is in maintenance, retries stalled transfers,
+/// and refreshes the commit index of lagging followers.
 ///
-/// Leadership goes back when no broker has come or gone for as long as `rebalance` says: consumer
-/// groups move with their coordinators, and should not move again before they have settled.
+/// Leadership moves back only after the set of live brokers has been stable for `rebalance`:
+/// consumer groups move with their coordinators, and should not move again before they have
+/// settled.
 pub async fn balance(
     shared: Arc<NodeShared>,
     rebalance: Option<Duration>,
@@ -47,7 +47,7 @@ pub async fn balance(
         };
         let now = Instant::now();
         let leaves = maintenance.borrow_and_update().contains(&me);
-        // What has to leave may have to wait for a follower.
+        // Keep checking during maintenance: a transfer may have to wait for a follower to catch up.
         let mut changed = leaves || maintenance_changed;
         let alive = shared
             .transport
@@ -62,7 +62,7 @@ pub async fn balance(
         }
         let quiet = rebalance.is_some_and(|quiet| now.duration_since(quiet_since) >= quiet);
         changed |= quiet != std::mem::replace(&mut was_quiet, quiet);
-        // When nothing moves, thousands of groups need not be looked at every second.
+        // In a stable cluster, avoid scanning thousands of groups every second.
         calm = if changed || !behind.is_empty() || !shared.handed.lock().is_empty() {
             0
         } else {
@@ -83,7 +83,7 @@ pub async fn balance(
                 continue;
             }
             let handed = shared.handed.lock().get(&group.id).copied();
-            // When the heir did not come forward, somebody has to.
+            // If the transferee did not take over, choose any other replica.
             let heir = match handed {
                 Some((_, since)) if now.duration_since(since) < STUCK_AFTER => None,
                 Some(_) => any_heir(&shared, &group),
@@ -108,22 +108,22 @@ pub async fn balance(
     }
 }
 
-/// Whether this broker still leads in an epoch that it gives up.
+/// Whether this broker still leads the group in the epoch in which it started a transfer.
 fn still_hands_over(shared: &NodeShared, group: GroupId, epoch: i32) -> bool {
     shared
         .group(group)
         .is_some_and(|group| group.leader() == (Some(shared.transport.identity.broker), epoch))
 }
 
-/// Hands leadership of `epoch` to `heir`, and has [`balance`] see to it that someone takes it.
+/// Transfers the leadership of `epoch` to `transferee`. [`balance`] retries if the transfer stalls.
 pub fn hand_to(shared: &NodeShared, group: &Arc<Group>, epoch: i32, heir: BrokerId) {
     let since = Instant::now();
     shared.handed.lock().insert(group.id, (epoch, since));
     group.transfer_leader(heir);
 }
 
-/// Who leads instead of this broker while it is in maintenance: the first other replica that can at
-/// once.
+/// The transferee for a broker in maintenance: the first other replica that can take over
+/// immediately.
 fn stand_in(shared: &NodeShared, group: &Group) -> Option<BrokerId> {
     let me = shared.transport.identity.broker;
     let members = group.members();
@@ -140,7 +140,8 @@ fn stand_in(shared: &NodeShared, group: &Group) -> Option<BrokerId> {
     group.replicas().iter().copied().find(can)
 }
 
-/// The living replica that lacks least; one in maintenance only when there is no other.
+/// The live voter with the longest log. A broker in maintenance is chosen only if there is no
+/// other.
 pub fn any_heir(shared: &NodeShared, group: &Group) -> Option<BrokerId> {
     let matched = group.matched().unwrap_or_default();
     let members = group.members();
@@ -156,8 +157,9 @@ pub fn any_heir(shared: &NodeShared, group: &Group) -> Option<BrokerId> {
         })
 }
 
-/// A follower learns with its leader's next message what is committed, or a while later. When that was
-/// lost and nothing is written, the leader is asked.
+/// A follower learns the commit index from the leader's next message, or from a delayed
+/// notification. If that notification is lost and nothing more is written, the follower has to ask
+/// the leader.
 fn ask_what_is_committed(shared: &NodeShared, behind: &mut HashMap<GroupId, (u64, Instant)>) {
     let now = Instant::now();
     let me = shared.transport.identity.broker;
@@ -172,12 +174,15 @@ fn ask_what_is_committed(shared: &NodeShared, behind: &mut HashMap<GroupId, (u64
             && let Some(peer) = shared.transport.peer(leader)
         {
             since = now;
-            // What is committed comes with the messages that prove the leader's majority.
+            // The leader confirms its majority with messages that carry the commit index.
             let group = group.id.0;
             tokio::spawn(async move {
                 let asked = peer.request(group, Body::Barrier(wire::Barrier {}), BARRIER_LIMIT);
                 if let Err(error) = asked.await {
-                    tracing::debug!(group, "asking what is committed: {error}");
+                    tracing::debug!(
+                        group,
+                        "cannot request the commit index from the leader: {error}"
+                    );
                 }
             });
         }
@@ -186,13 +191,14 @@ fn ask_what_is_committed(shared: &NodeShared, behind: &mut HashMap<GroupId, (u64
     *behind = still;
 }
 
-/// Whether not all of its log is applied here.
+/// Whether this replica has unapplied log entries.
 fn lags(group: &Group) -> bool {
     group.machine.applied_end() < group.log_end()
 }
 
 pub fn is_caught_up(group: &Group, replica: BrokerId) -> bool {
-    /// Entries a follower may lack and still be handed leadership: it gets them with the hand-over.
+    /// Maximum lag of a transferee, in entries. It receives the missing entries during the
+    /// transfer.
     const LAG_MAX: u64 = 64;
     lacks_at_most(group, replica, LAG_MAX)
 }
@@ -205,7 +211,7 @@ pub fn has(group: &Group, replica: BrokerId, index: u64) -> bool {
         .is_some_and(|matched| matched >= index.max(1))
 }
 
-/// Whether a member is known to have all but `entries` of the leader's log.
+/// Whether a member is known to lag the leader's log by at most `entries`.
 fn lacks_at_most(group: &Group, replica: BrokerId, entries: u64) -> bool {
     let last = group.last_index();
     group

@@ -49,7 +49,7 @@ struct Held {
     has_failed: bool,
 }
 
-/// A time in which no replica has left the lease.
+/// A period during which no replica has revoked the lease.
 #[derive(Clone, Copy)]
 struct Period {
     generation: u64,
@@ -80,7 +80,8 @@ impl BrokerLeases {
         granted.generation
     }
 
-    /// A replica leaves the lease of `leader`. Returns the time of the last renewal that binds it.
+    /// Withdraws one replica from the lease of `leader`. Returns the time of the last renewal that
+    /// binds the replica.
     pub fn revoke(&self, leader: BrokerId) -> Option<Instant> {
         let mut granted = self.granted.lock();
         let granted = granted.get_mut(&leader)?;
@@ -100,8 +101,9 @@ impl BrokerLeases {
         });
     }
 
-    /// Returns a function from a follower, and the time of a message that its replica has responded
-    /// to, to the latest time at which that replica was bound to its leader here. It holds a lock.
+    /// Returns a function that takes a follower and the send time of a message that its replica has
+    /// acknowledged, and returns the latest time at which that replica was bound to this leader.
+    /// The function holds a lock.
     pub fn extender(&self) -> impl Fn(BrokerId, Instant) -> Instant {
         let held = self.held.lock();
         move |follower, heard| {

@@ -1,5 +1,5 @@
-//! Requests from broker to broker that replication only carries: the stream to each peer is there,
-//! reconnects by itself and knows who is at its other end.
+//! Broker-to-broker RPC. Replication only carries these requests, because it already has an
+//! authenticated stream to each peer that reconnects automatically.
 
 use crate::boxed;
 use crate::error::ReplicationError;
@@ -11,22 +11,23 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidelog_proto::peer::{Call, message::Body};
 
-/// Answers the calls of other brokers, and of this one to itself; implemented by the broker crate.
+/// Handles RPCs from other brokers and from this one. Implemented by the broker crate.
 pub trait Calls: Send + Sync + 'static {
-    /// Called in the order of arrival; must not wait. The future is the reply.
+    /// Called in order of arrival; must not block. The future resolves to the response.
     fn handle(&self, from: BrokerId, request: Bytes) -> BoxFuture<'static, Bytes>;
 }
 
 impl Node {
-    /// Sets who answers; once.
+    /// Sets the RPC handler. Only the first call has an effect.
     pub fn answer_calls(&self, calls: Arc<dyn Calls>) {
         let _ = self.shared().calls.set(calls);
     }
 
-    /// Calls a broker, possibly this one. A call whose reply is lost may have been carried out.
+    /// Sends an RPC to a broker, possibly this one. If the response is lost, the request may still
+    /// have been executed.
     ///
     /// # Errors
-    /// [`ReplicationError::Refused`] when there is no reply within `limit`.
+    /// [`ReplicationError::Refused`] if there is no response within `timeout`.
     #[boxed]
     pub async fn call(
         &self,
@@ -44,10 +45,10 @@ impl Node {
             return reply.map_err(|_| refused("timed out".to_owned()));
         }
         let peer = shared.transport.peer(to);
-        let peer = peer.ok_or_else(|| refused("unknown".to_owned()))?;
+        let peer = peer.ok_or_else(|| refused("unknown broker".to_owned()))?;
         match peer.request(0, Body::Call(Call { request }), limit).await {
             Ok(Body::CallReply(reply)) => Ok(reply.reply),
-            Ok(_) => Err(refused("an unexpected reply".to_owned())),
+            Ok(_) => Err(refused("unexpected response type".to_owned())),
             Err(error) => Err(refused(error.to_string())),
         }
     }

@@ -1,4 +1,5 @@
-//! Copies the committed batches a replica lacks from another one, as a consumer would read them.
+//! Copies the committed batches that a replica is missing from another replica, reading them as a
+//! consumer would.
 
 use crate::host::Host;
 use crate::ids::BrokerId;
@@ -14,16 +15,16 @@ use tidelog_storage::error::StorageError;
 use tidelog_storage::ids::GroupId;
 use tidelog_storage::log::PartitionLog;
 
-/// Bytes asked for at once: what the source and this broker each hold for one copy.
+/// Bytes per read request, which bounds the memory that one transfer uses on each side.
 const READ_BYTES: u32 = 1024 * 1024;
 const READ_LIMIT: Duration = Duration::from_secs(30);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// Where a state machine gets missing batches from; a seam for tests without a network.
+/// Source of missing batches for a state machine. A trait so that tests can run without a network.
 pub trait CatchUp: Send + Sync + 'static {
-    /// Brings `log` to the state `manifest` describes. Any of `sources` may be read, as the batches
-    /// are committed; ends only when the copy is whole, or when this broker stops. What a compacted
-    /// log has is in closed segments.
+    /// Brings `log` to the state that `manifest` describes. The batches are committed, so any of
+    /// `sources` may be read. Returns only when the transfer is complete or this broker stops. The
+    /// data of a compacted log ends up in closed segments.
     fn copy(
         &self,
         group: GroupId,
@@ -46,11 +47,11 @@ impl CatchUp for PeerCatchUp {
     ) -> BoxFuture<'static, io::Result<()>> {
         let transport = self.0.clone();
         Box::pin(async move {
-            // Nobody waits for a replica that is only to become a voter.
+            // Throttle only a replica that is not yet a voter, because no commit waits for it.
             let me = transport.upgrade().map(|t| t.identity.broker);
             let comes = me.is_some_and(|me| !sources.contains(&me));
             let mut sources = Sources::new(sources);
-            // Whose log, in which state, all that is here agrees with.
+            // The source, and its compaction state, that the local data is consistent with.
             let mut seen = None;
             if log.needs_refresh(&manifest).map_err(io::Error::other)? {
                 seen = Some(refresh(&transport, group, &log, &mut sources).await?);
@@ -72,7 +73,8 @@ impl CatchUp for PeerCatchUp {
                 let copied = match read(&transport, from, group, offset, end).await {
                     Ok(reply) => {
                         let state = Some((from, reply.gone_below));
-                        // What is here may be deleted by tombstones that are gone from what comes.
+                        // Local records may be superseded by tombstones that the source has already
+                        // removed.
                         disagrees |= seen != state
                             && reply.gone_below > offset
                             && offset > log.log_start_offset();
@@ -90,10 +92,10 @@ impl CatchUp for PeerCatchUp {
                 };
                 match copied {
                     Ok(next) => offset = next,
-                    // Failing here would stop the group for good, and half a copy is of no use to
-                    // anyone: go on with the next replica until one answers.
+                    // An error would stop the group permanently, and a partial copy is useless, so
+                    // try the other replicas until one responds.
                     Err(reason) if transport.strong_count() > 0 => {
-                        tracing::warn!(group = group.0, "copy from broker {from}: {reason}");
+                        tracing::warn!(group = group.0, "cannot copy from broker {from}: {reason}");
                         tokio::time::sleep(RETRY_PAUSE).await;
                         sources.next(&transport);
                     }
@@ -109,7 +111,7 @@ impl CatchUp for PeerCatchUp {
     }
 }
 
-/// Replicas to copy from: one as long as it answers, then the next.
+/// Replicas to copy from. The current one is used until it fails.
 struct Sources {
     all: Vec<BrokerId>,
     at: usize,
@@ -171,8 +173,9 @@ async fn skip(
     on_disk(transport, group, move || log.skip_deleted(start)).await
 }
 
-/// Appends what was read and gives the log's new end; waits for room on a full disk. What the
-/// source has sent wrong is told as text: another one may have it right.
+/// Appends the batches of `reply` and returns the new log end offset. Waits for free space if the
+/// disk is full. Invalid data from the source is returned as the inner error, because another
+/// source may have a valid copy.
 async fn append(
     transport: &Weak<Transport>,
     group: GroupId,
@@ -204,8 +207,8 @@ async fn append(
     }
 }
 
-/// Does `work`, again and again while the disk is full, as long as it `goes_on`: a Raft core that
-/// is told of an error ends for good.
+/// Runs `work`, and retries while the disk is full and `keep_waiting` returns true. Passing the
+/// error on would stop the Raft core permanently.
 pub(crate) async fn with_room<T: Send + 'static>(
     host: &Host,
     group: GroupId,
@@ -236,7 +239,8 @@ pub(crate) async fn with_room<T: Send + 'static>(
     }
 }
 
-/// Batches of another replica from `from_offset` on: at least one, or the word that there is none.
+/// Reads batches from another replica, starting at `from_offset`. The response has at least one
+/// batch, or states that the range is empty.
 pub(crate) async fn read(
     transport: &Weak<Transport>,
     source: BrokerId,
@@ -247,7 +251,12 @@ pub(crate) async fn read(
     let peer = transport
         .upgrade()
         .and_then(|t| t.peer(source))
-        .ok_or_else(|| io::Error::new(io::ErrorKind::NotConnected, "the source is gone"))?;
+        .ok_or_else(|| {
+            io::Error::new(
+                io::ErrorKind::NotConnected,
+                "the source broker is no longer a peer",
+            )
+        })?;
     let request = Body::ReadLog(wire::ReadLog {
         from_offset,
         end_offset,
@@ -261,27 +270,27 @@ pub(crate) async fn read(
         {
             Ok(reply)
         }
-        Ok(Body::ReadLogReply(reply)) if reply.error.is_empty() => {
-            Err(io::Error::other("it has not got that far"))
-        }
+        Ok(Body::ReadLogReply(reply)) if reply.error.is_empty() => Err(io::Error::other(
+            "the source has not reached the requested offset",
+        )),
         Ok(Body::ReadLogReply(reply)) if reply.log_start_offset > from_offset => {
             let start = reply.log_start_offset;
             Err(io::Error::other(Deleted { start }))
         }
         Ok(Body::ReadLogReply(reply)) => Err(io::Error::other(reply.error)),
-        Ok(_) => Err(io::Error::other("unexpected answer to a log read")),
+        Ok(_) => Err(io::Error::other("unexpected response to a ReadLog request")),
         Err(error) => Err(io::Error::other(error)),
     }
 }
 
-/// What one replica has in a range of offsets, perhaps with some more around it.
+/// One replica's batches for an offset range, possibly including some outside the range.
 pub(crate) struct RangeCopy {
     pub batches: Vec<u8>,
     pub sparse: bool,
     pub gone_below: i64,
 }
 
-/// Reads from `source` until `until` is reached or there are `enough` bytes.
+/// Reads from `source` until offset `until` is reached or `target_bytes` have been read.
 pub(crate) async fn read_range(
     transport: &Weak<Transport>,
     source: BrokerId,
@@ -304,7 +313,7 @@ pub(crate) async fn read_range(
     Ok(copy)
 }
 
-/// Offset after the last of `batches`; `from` when there is none.
+/// The offset after the last of `batches`, or `from` if there are none.
 fn end_of(batches: &[u8], from: i64) -> i64 {
     let (mut rest, mut end) = (batches, from);
     while let Ok(header) = BatchHeader::parse(rest) {
@@ -314,8 +323,9 @@ fn end_of(batches: &[u8], from: i64) -> i64 {
     end
 }
 
-/// Makes all closed segments what one source has there, in one state of its compaction; which
-/// source and state. Tombstones that this replica has never seen are gone there.
+/// Rewrites all closed segments to match one source at a single compaction state, and returns that
+/// source and state. Needed because the source may have removed tombstones that this replica never
+/// saw.
 async fn refresh(
     transport: &Weak<Transport>,
     group: GroupId,
@@ -331,10 +341,14 @@ async fn refresh(
         }
         match refreshed {
             Ok(Some(gone_below)) => return Ok((from, gone_below)),
-            // It has dropped more meanwhile: what was compared first may be too old.
+            // The source removed more tombstones during the refresh, so the first segments may be
+            // stale.
             Ok(None) => {}
             Err(error) if transport.strong_count() > 0 => {
-                tracing::warn!(group = group.0, "comparing with broker {from}: {error}");
+                tracing::warn!(
+                    group = group.0,
+                    "cannot compare segments with broker {from}: {error}"
+                );
                 tokio::time::sleep(RETRY_PAUSE).await;
                 sources.next(transport);
             }
@@ -390,7 +404,7 @@ async fn on<T: Send + 'static>(
 
 fn host_of(transport: &Weak<Transport>) -> io::Result<Host> {
     let transport = transport.upgrade();
-    let stopped = || io::Error::other("this broker stops");
+    let stopped = || io::Error::other("the broker is shutting down");
     transport.map(|t| t.host.clone()).ok_or_else(stopped)
 }
 
@@ -421,7 +435,7 @@ mod tests {
     use std::path::PathBuf;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
-    /// Work that finds the disk full three times.
+    /// Work that fails three times with a full disk, then succeeds.
     fn third_time_lucky(
         tried: &Arc<AtomicUsize>,
     ) -> impl Fn() -> Result<usize, StorageError> + use<> {
@@ -440,7 +454,11 @@ mod tests {
         let tried = Arc::default();
         let work = third_time_lucky(&tried);
         let done = with_room(&Host::System, GroupId(1), || true, work).await;
-        assert_eq!(done.expect("ran").expect("done"), 3);
+        assert_eq!(
+            done.expect("the disk task completes")
+                .expect("the work succeeds"),
+            3
+        );
     }
 
     #[tokio::test]
@@ -448,7 +466,10 @@ mod tests {
         let tried = Arc::default();
         let work = third_time_lucky(&tried);
         let done = with_room(&Host::System, GroupId(1), || false, work).await;
-        let full = matches!(done.expect("ran"), Err(StorageError::DiskFull { .. }));
+        let full = matches!(
+            done.expect("the disk task completes"),
+            Err(StorageError::DiskFull { .. })
+        );
         assert!(full && tried.load(Ordering::Acquire) == 1);
     }
 }

@@ -1,12 +1,12 @@
-//! Where the batches will be that are on their way into a partition's log.
+//! Predicts the offsets of batches that are proposed but not yet applied.
 //!
-//! The log decides that when it applies them. But a leader that has applied all of earlier epochs
-//! knows what comes before a batch: what it has proposed itself. As long as each of those will be
-//! appended for certain, it can tell the offset of the next one, and propose what depends on it
-//! without waiting.
+//! The log assigns offsets when it applies a batch. However, a leader that has applied all entries
+//! of earlier epochs knows that only its own proposals precede a new batch. As long as each of
+//! those is certain to be appended, the leader can predict the offset of the next batch and propose
+//! dependent commands without waiting.
 //!
-//! It may still be wrong: a batch that waited for too long is not written, and what was proposed
-//! behind it may be.
+//! A prediction can still be wrong: a batch that has waited too long is not written, while later
+//! proposals may be.
 
 use parking_lot::{Mutex, MutexGuard};
 use std::sync::Arc;
@@ -15,10 +15,10 @@ use tidelog_storage::batch::{BatchHeader, sequence_add};
 use tidelog_storage::ids::{Offset, ProducerId};
 use tidelog_storage::log::PartitionLog;
 
-/// Producers with batches on the way that are remembered. With more nobody can tell.
+/// Maximum number of producers tracked with in-flight batches. Beyond it, no offset is predicted.
 const PRODUCERS_MAX: usize = 16;
 
-/// What of one partition is proposed and not decided.
+/// Tracks the proposed but undecided batches of one partition.
 #[derive(Default)]
 pub struct Coming {
     on_the_way: Arc<OnTheWay>,
@@ -28,33 +28,33 @@ pub struct Coming {
 #[derive(Default)]
 struct OnTheWay {
     batches: AtomicUsize,
-    /// One of them was not appended.
+    /// An in-flight batch was not appended.
     is_one_lost: AtomicBool,
 }
 
-/// One batch that is on the way, until it is dropped.
+/// Counts one batch as in flight until dropped.
 pub struct Underway {
     on_the_way: Arc<OnTheWay>,
     is_appended: bool,
 }
 
-/// Where the log will end.
+/// The predicted end of the log.
 #[derive(Default)]
 pub struct End {
-    /// `None` until all that is on the way is decided.
+    /// `None` if unknown, until all in-flight batches are decided.
     next: Option<Offset>,
-    /// Who has batches on the way, in which epoch, and the sequence number of the next one.
+    /// Id, epoch and next sequence number of each producer with in-flight batches.
     producers: Vec<(ProducerId, i16, i32)>,
 }
 
 impl Coming {
-    /// To be held until the next batch is proposed, so that it is the next one.
+    /// Hold the lock until the batch is proposed, so that no other batch is proposed in between.
     pub fn hold(&self) -> MutexGuard<'_, End> {
         self.end.lock()
     }
 
-    /// Counts one more; where it will be, if that is certain. `header` is that of a client's batch
-    /// outside of transactions.
+    /// Counts one more in-flight batch and returns its offset if that is certain. `header` is given
+    /// for a non-transactional client batch.
     pub fn add(
         &self,
         end: &mut End,
@@ -84,7 +84,7 @@ impl Coming {
 }
 
 impl End {
-    /// Whether a batch will be appended for certain, behind those that are on the way.
+    /// Whether the batch is certain to be appended after the in-flight batches.
     fn takes(&mut self, header: &BatchHeader, log: &PartitionLog) -> bool {
         if !header.is_idempotent() {
             return true;
@@ -106,7 +106,7 @@ impl End {
 }
 
 impl Underway {
-    /// It is in the log.
+    /// Marks the batch as appended to the log.
     pub fn appended(mut self) {
         self.is_appended = true;
     }

@@ -1,4 +1,4 @@
-//! Gets what a leader offers in place of its log: everything a replica lacks.
+//! Installs a snapshot from the leader by copying all data that the replica is missing.
 
 use crate::catch_up::{CatchUp, with_room};
 use crate::host::Host;
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use tidelog_storage::ids::GroupId;
 use tidelog_storage::log::PartitionLog;
 
-/// One replica that copies. Nothing is applied to it meanwhile.
+/// A snapshot installation on one replica. No entries are applied while it runs.
 pub struct Copying {
     pub group: GroupId,
     pub machine: Arc<GroupMachine>,
@@ -20,11 +20,11 @@ pub struct Copying {
 }
 
 impl Copying {
-    /// Copies what `manifest` names, from the leader that has sent it and the other voters. When this
-    /// returns, all of it is applied here, and durable.
+    /// Copies the data that `manifest` describes from the leader or the other voters. On return,
+    /// the snapshot is applied and durable.
     ///
     /// # Errors
-    /// When the replica is stopped, or its log cannot be written.
+    /// Fails if the replica is stopped or its log cannot be written.
     pub async fn run(self, leader: BrokerId, manifest: &Manifest) -> io::Result<()> {
         match &self.machine.machine {
             Machine::Partition(log) => {
@@ -48,14 +48,14 @@ impl Copying {
         }
         self.machine.set_applied(manifest);
         self.log.note_applied(manifest.last.index);
-        // The leader counts this replica up to there from now on: it has to be durable.
+        // The leader will count this replica as matching up to the snapshot, so it must be durable.
         self.checkpoint().await?;
         self.machine.waiters.wake();
         Ok(())
     }
 
-    /// Of a compacted log, closes all that is here, durably, so that it can be compared with a log
-    /// from which tombstones may be gone.
+    /// For a compacted log, closes and checkpoints all segments, so that they can be compared with
+    /// a source that may have removed tombstones.
     async fn close_for_refresh(
         &self,
         partition: &Arc<PartitionLog>,
@@ -73,7 +73,7 @@ impl Copying {
         self.checkpoint().await
     }
 
-    /// Makes what is here durable, once the disk has room for it.
+    /// Makes the local state durable, waiting for free disk space if necessary.
     async fn checkpoint(&self) -> io::Result<()> {
         let (machine, log) = (self.machine.clone(), self.log.clone());
         let checkpointed = with_room(

@@ -1,7 +1,7 @@
-//! Notices dead brokers.
+//! Failure detector for brokers.
 //!
-//! Groups have no timers of their own. A leader is dead when its broker is: one heartbeat a pair of
-//! brokers replaces one a group.
+//! Raft groups have no timers of their own. A leader is considered dead when its broker is, so one
+//! heartbeat per pair of brokers replaces one per group.
 
 use crate::group::Group;
 use crate::node::NodeShared;
@@ -11,11 +11,11 @@ use tidelog_proto::peer as wire;
 use tokio::sync::watch;
 use tokio::time::sleep_until;
 
-/// Sends heartbeats and suspects peers that are silent, until `stop`.
+/// Sends heartbeats and marks unresponsive peers as suspected, until `stop`.
 pub async fn heartbeats(shared: Arc<NodeShared>, mut stop: watch::Receiver<bool>) {
     let timing = shared.transport.timing;
-    // This process may have been stopped, or have waited for a processor: such time says nothing
-    // about the others.
+    // This process may have been suspended or starved of CPU. That time must not count against its
+    // peers.
     let counted_max = timing.heartbeat * 2;
     let mut last_ms = shared.transport.now_ms();
     loop {
@@ -29,7 +29,7 @@ pub async fn heartbeats(shared: Arc<NodeShared>, mut stop: watch::Receiver<bool>
         send_heartbeats(&shared).await;
         for peer in shared.transport.peers() {
             if peer.check_silence(last_ms, counted, timing.suspicion) {
-                tracing::warn!("broker {} is silent: suspected dead", peer.id);
+                tracing::warn!("broker {} is not responding: suspected dead", peer.id);
                 shared.peer_suspected(peer.id);
             }
         }
@@ -37,20 +37,20 @@ pub async fn heartbeats(shared: Arc<NodeShared>, mut stop: watch::Receiver<bool>
     }
 }
 
-/// Tells every peer that this broker is alive, and whether it is about to stop.
+/// Sends every peer a heartbeat, which also says whether this broker is shutting down.
 pub async fn send_heartbeats(shared: &NodeShared) {
     for peer in shared.transport.peers() {
         peer.send_heartbeat(wire::Heartbeat {
             sent_at_us: shared.transport.now_ms() * 1000,
             stopping: shared.is_stopping(),
         });
-        // The task that writes to this peer runs first. For two tasks the runtime would wake
-        // another thread, which costs a broker at rest more than all it says.
+        // Let this peer's writer task run first. With two runnable tasks the runtime would wake
+        // another thread, which costs an idle broker more than the heartbeats do.
         tokio::task::yield_now().await;
     }
 }
 
-/// Whether the leader this replica knows of is there and leads.
+/// Whether the leader known to this replica is alive and still leads the group.
 pub fn leader_lives(shared: &NodeShared, group: &Group) -> bool {
     let (leader, epoch) = group.leader();
     leader.is_some_and(|leader| {

@@ -1,11 +1,11 @@
-//! Room on the data disk.
+//! Free space on the data disk.
 
 use crate::node::NodeConfig;
 use parking_lot::Mutex;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-/// Free space of the data disk, asked for at most a few times a second.
+/// Caches the free space of the data disk, querying it at most a few times per second.
 pub struct DiskSpace {
     dir: PathBuf,
     reserve_bytes: u64,

@@ -1,4 +1,4 @@
-//! Leadership for a named replica, because somebody asked for it.
+//! Transfers leadership to a given replica on request.
 
 use crate::balance;
 use crate::boxed;
@@ -10,22 +10,24 @@ use tokio::time::Instant;
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Why a replica was not given leadership.
+/// Why leadership was not transferred.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum NotElected {
     #[error("this broker does not lead the group")]
     NotLeader,
-    /// Its broker is dead or about to stop, or it has not caught up in time.
+    /// The target's broker is dead or shutting down, or the target did not catch up in time.
     #[error("the replica is not alive, or has not caught up")]
     NotAvailable,
 }
 
 impl Node {
-    /// Hands leadership of a group that this broker leads to the replica on `to`, as soon as it has
-    /// caught up. Done when leadership is handed over; who leads then is told as always.
+    /// Transfers leadership of a group led by this broker to the replica on `to`, as soon as that
+    /// replica has caught up. Returns once the transfer has started; the new leader is announced as
+    /// after any election.
     ///
     /// # Errors
-    /// [`NotElected::NotAvailable`] when the replica is not there, or not caught up within `limit`.
+    /// [`NotElected::NotAvailable`] if the replica is unavailable or does not catch up within
+    /// `timeout`.
     #[boxed]
     pub async fn elect(
         &self,

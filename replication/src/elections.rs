@@ -14,36 +14,36 @@ use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until, timeout};
 
-/// Pause between looks at groups without a living leader.
+/// Interval between scans while some group has no live leader.
 const ELECT_INTERVAL: Duration = Duration::from_millis(40);
-/// Looks at thousands of groups take time from those who lead them: a tenth of it at most, while the
-/// pause is no longer than this.
+/// Scanning thousands of groups takes time from their leaders. The interval grows to keep scans
+/// under a tenth of the time, up to this maximum.
 const ELECT_INTERVAL_MAX: Duration = Duration::from_millis(400);
-/// Pause between looks when all seem to have one.
+/// Interval between checks while every group appears to have a leader.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
-/// When all have one and no leader has changed since, thousands of groups are looked at so seldom.
+/// Interval between full scans while every group has a leader and none has changed.
 const LOOK_AT_ALL_INTERVAL: Duration = Duration::from_secs(5);
 /// Replicas start elections one after another, so that they do not split the vote.
 const RANK_DELAY: Duration = Duration::from_millis(150);
-/// The others may have heard the last of their leader so much later.
+/// Allowance for other replicas having heard from the failed leader slightly later.
 const PROMISES_APART: Duration = Duration::from_millis(20);
-/// An election that nobody has won is tried again after this.
+/// Delay before an election without a winner is retried.
 const ELECT_AGAIN: Duration = Duration::from_millis(120);
-/// The same while others wait for their turn: this machine, or the others, answer late. To ask all
-/// of thousands of groups again and again would keep each from being answered.
+/// The retry delay while other elections are queued, which means that this broker or its peers
+/// respond slowly. Retrying thousands of groups quickly would starve the responses.
 const ELECT_AGAIN_WHEN_BUSY: Duration = Duration::from_millis(500);
-/// Elections under way at a time. They share the journal's writes, each of which may take a tenth of a
-/// second under load. With thousands, groups would be asked again before they are answered.
+/// Maximum concurrent elections. They share journal writes, each of which can take 100 ms under
+/// load. With thousands at once, elections would be retried before their responses arrive.
 const ELECTIONS_MAX: usize = 512;
-/// A group that its preferred leader has not formed by then, being dead, is formed by the next
-/// living replica; much later, if that one lives.
+/// If the preferred leader is dead and has not bootstrapped a group within this time, the next live
+/// replica does. If the preferred leader is alive, the others wait much longer.
 const FORM_AFTER: Duration = Duration::from_secs(1);
 
 struct Leaderless {
     since: Instant,
-    /// When this replica formed the group, or tried to.
+    /// When this replica last tried to bootstrap the group.
     formed: Option<Instant>,
-    /// Its election, under way or over.
+    /// The running or finished election.
     election: Option<JoinHandle<()>>,
 }
 
@@ -66,7 +66,8 @@ pub async fn elections(shared: Arc<NodeShared>, mut stop: watch::Receiver<bool>)
     let mut all_led = false;
     let places = Arc::new(Semaphore::new(ELECTIONS_MAX));
     loop {
-        // Groups change only with a leader table or broker change; a slow look catches the rest.
+        // Groups change only with the leader table or the set of brokers; a periodic scan catches
+        // the rest.
         let busy = !leaderless.is_empty() || shared.take_unsettled();
         let next = if busy {
             Instant::now() + ELECT_INTERVAL
@@ -93,7 +94,7 @@ pub async fn elections(shared: Arc<NodeShared>, mut stop: watch::Receiver<bool>)
     }
 }
 
-/// Whether every group has a leader that lives.
+/// Starts elections where needed. Returns whether every group has a live leader.
 async fn look(
     shared: &Arc<NodeShared>,
     leaderless: &mut HashMap<GroupId, Leaderless>,
@@ -101,7 +102,7 @@ async fn look(
 ) -> bool {
     let now = Instant::now();
     let mut still = HashMap::new();
-    // Of thousands of groups at rest nothing else is asked.
+    // This is the only check made on the thousands of idle groups.
     let without = shared.groups_that(|group| !leader_lives(shared, group));
     let all_led = without.is_empty();
     for group in without {
@@ -109,7 +110,7 @@ async fn look(
         if !waits && !group.may_stand() {
             continue;
         }
-        // Also where it has heard of a leader, which may have died before it sent an entry.
+        // Also if the replica has heard of a leader, which may have died before sending an entry.
         let unformed = !group.has_voters();
         if !unformed && !group.is_voter(shared.transport.identity.broker) {
             continue;
@@ -129,14 +130,15 @@ async fn look(
             .0
             .is_some_and(|l| shared.transport.is_alive(l))
         {
-            // It may only not have told yet that it leads.
+            // The broker may simply not have announced its leadership yet.
             rank += 1;
         }
         if unformed {
-            // All founders would write the same first entry, so that two that do it agree. The
-            // group may be on its way to other replicas already, which cannot form it.
+            // All initial voters write the same first entry, so concurrent bootstraps agree. The
+            // group may already be moving to other replicas, which cannot bootstrap it.
             let began = state.formed.unwrap_or(state.since);
-            // The first of them may not be able to, being rebuilt after damage to its journal.
+            // The first initial voter may be unable to, if it is rebuilding after journal
+            // corruption.
             let place = place_among(shared, &group.founders_by_preference());
             if now.duration_since(began) >= FORM_AFTER * (1 + 3 * place) {
                 state.formed = Some(now);
@@ -146,7 +148,7 @@ async fn look(
             continue;
         }
         let is_over = state.election.as_ref().is_none_or(|e| e.is_finished());
-        // Without the others there is nothing to win, only time to lose for the rest.
+        // Without a live majority the election cannot succeed, and would only delay other groups.
         if is_over && group.has_living_majority() {
             let turn = turn(state.since, group.look(Raft::holds_back_until), rank);
             let election = elect(shared.clone(), group.clone(), turn, places.clone());
@@ -158,20 +160,20 @@ async fn look(
     all_led
 }
 
-/// When a replica of this `rank` stands, in a group that it has seen without a leader `since`. All
-/// have promised the same to a leader that dies under load, and would stand together when that ends.
+/// When a replica of this `rank` campaigns in a group that it has seen leaderless `since`. Under
+/// load, all followers hold the same lease for a failed leader, and would otherwise campaign
+/// together when it expires.
 fn turn(since: Instant, holds_back_until: Option<Instant>, rank: u32) -> Instant {
     let free = holds_back_until.map_or(since, |until| since.max(until + PROMISES_APART));
     free + RANK_DELAY * rank
 }
 
-/// Has this replica stand for election in its `turn`, once there is a place for its group, and waits
-/// for what comes of it.
+/// Campaigns at `start_at`, once a permit is available, and waits for the outcome.
 async fn elect(shared: Arc<NodeShared>, group: Arc<Group>, turn: Instant, places: Arc<Semaphore>) {
     if turn > Instant::now() {
         sleep_until(turn).await;
     }
-    // Everybody waits for who leads the cluster.
+    // The whole cluster depends on the metadata group, so it needs no permit.
     let place = match group.id {
         METADATA_GROUP => None,
         _ => places.acquire().await.ok(),
@@ -189,7 +191,8 @@ async fn elect(shared: Arc<NodeShared>, group: Arc<Group>, turn: Instant, places
         false => ELECT_AGAIN,
     };
     let elected = async {
-        // One that is refused keeps no other group waiting.
+        // Release the permit as soon as the votes are in, so that a rejected candidate blocks no
+        // other group.
         until(&group, || !group.look(Raft::awaits_votes)).await;
         drop(place);
         until(&group, is_over).await;
@@ -197,7 +200,7 @@ async fn elect(shared: Arc<NodeShared>, group: Arc<Group>, turn: Instant, places
     let _ = timeout(patience + jitter(&group), elected).await;
 }
 
-/// Waits until `holds`, which answers and new leaders change.
+/// Waits until `condition` is true. It is checked after each response and leader change.
 async fn until(group: &Group, holds: impl Fn() -> bool) {
     loop {
         let changed = Arc::new(Notify::new());
@@ -210,7 +213,7 @@ async fn until(group: &Group, holds: impl Fn() -> bool) {
     }
 }
 
-/// This broker's place among the group's living replicas.
+/// This broker's position among the group's live replicas.
 fn rank(shared: &NodeShared, group: &Group) -> u32 {
     place_among(shared, &group.replicas())
 }
@@ -221,7 +224,7 @@ fn place_among(shared: &NodeShared, replicas: &[BrokerId]) -> u32 {
     place(replicas, me, alive, |id| shared.is_in_maintenance(id))
 }
 
-/// The place of `me` among the living of `replicas`, those in maintenance last.
+/// The position of `me` among the live `replicas`, with those in maintenance last.
 fn place(
     replicas: &[BrokerId],
     me: BrokerId,
@@ -234,7 +237,7 @@ fn place(
     place.unwrap_or(replicas.len()) as u32
 }
 
-/// Two replicas that have split the vote do not stand at the same moment again.
+/// Keeps two replicas that have split the vote from campaigning at the same moment again.
 fn jitter(group: &Group) -> Duration {
     let replica = group.id.0.wrapping_add(group.context.broker.0 as u64);
     let mixed = replica.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 58;

@@ -1,26 +1,26 @@
-//! What can go wrong when a command is proposed or a replica is opened.
+//! Errors from proposing a command or opening a replica.
 
 use crate::BrokerId;
 use tidelog_storage::error::StorageError;
 use tidelog_storage::log::ProducerRejection;
 
-/// Why a proposed command has no positive answer.
+/// Why a proposed command did not succeed.
 #[derive(Debug, thiserror::Error)]
 pub enum ProposeError {
-    /// This replica does not lead the group; `leader` does, as far as is known here.
+    /// This replica does not lead the group; `leader` is the last known leader.
     #[error("not the leader of this group (leader: {leader:?})")]
     NotLeader {
         /// The leader's id, when known.
         leader: Option<BrokerId>,
     },
-    /// The outcome is unknown: leadership was lost while the entry was under way. It may still be
-    /// committed; an idempotent retry is safe.
+    /// Leadership was lost while the entry was in flight. The entry may still be committed; an
+    /// idempotent retry is safe.
     #[error("leadership was lost before the outcome was known")]
     OutcomeUnknown,
-    /// The replicated producer check refused the batch; every replica agrees.
-    #[error("refused by the producer check: {0:?}")]
+    /// The replicated producer state check rejected the batch; all replicas reach the same result.
+    #[error("rejected by the producer state check: {0:?}")]
     Rejected(ProducerRejection),
-    /// Too few replicas answered in time; the entry may still be committed.
+    /// Too few replicas responded in time; the entry may still be committed.
     #[error("not committed by a majority in time")]
     Timeout,
     /// This broker cannot take more data now (disk nearly full or too much in flight); retriable.

@@ -1,8 +1,8 @@
-//! What comes to a group, in order, and what follows from it at once.
+//! The ordered event queue of a Raft group, and the handling of each event.
 //!
-//! Whoever brings something (a client's request, a message of another broker, the journal that has
-//! written) goes on with the group itself, without a task that would have to be woken. While somebody
-//! does, others leave what they bring in the [`Inbox`], so that nobody waits for anybody.
+//! The thread that posts an event (a client request, a peer's message, a completed journal write)
+//! handles it directly, so no task has to be woken. Meanwhile other threads leave their events in
+//! the [`Inbox`] for that thread to drain, so no thread blocks on another.
 
 use crate::group::{Group, State};
 use crate::ids::BrokerId;
@@ -24,21 +24,21 @@ use std::time::Duration;
 use tidelog_storage::journal::Completion;
 use tokio::time::Instant;
 
-/// Commands that are written together at most.
+/// Maximum number of commands written in one batch.
 const TOGETHER_MAX: usize = 1024;
-/// A replica that has refused so often is asked again after the longer delay.
+/// After this many rejections, a follower is retried with the longer delay.
 const REFUSALS_MAX: u32 = 10;
 
-/// Something that is done with a group's core in its turn.
+/// A closure that runs on the Raft core, in order with other events.
 type Act = Box<dyn FnOnce(&mut Raft<ReplyTo>, &mut Hands<'_>) + Send>;
 
-/// One of the things that happen to a group.
+/// An input to a Raft group.
 pub enum Event {
     Append(Append, ReplyTo),
     Vote(Ballot, ReplyTo),
     Offer(Box<(BrokerId, Offer)>, ReplyTo),
     HandOver(HandOver, ReplyTo),
-    /// Another replica has answered a request, and says whether it is read from.
+    /// Another replica's response to a request, and whether consumers fetch from that replica.
     Answered(BrokerId, u64, Answer, Option<bool>),
     /// All writes up to this one are durable.
     Written(u64),
@@ -48,19 +48,20 @@ pub enum Event {
     Other(Act),
 }
 
-/// What has come and is not done yet.
+/// Events waiting to be handled.
 #[derive(Default)]
 pub struct Inbox(Mutex<Waiting>);
 
 #[derive(Default)]
 struct Waiting {
     events: VecDeque<Event>,
-    /// Somebody is at it.
+    /// A thread is draining the inbox.
     is_busy: bool,
 }
 
 impl Inbox {
-    /// Gives `event` back where nobody is at it: the caller has to do it, and what comes meanwhile.
+    /// Queues `event`, or returns it if the inbox is idle. The caller must then handle it and drain
+    /// the inbox.
     fn put(&self, event: Event) -> Option<Event> {
         let mut waiting = self.0.lock();
         if !std::mem::replace(&mut waiting.is_busy, true) {
@@ -70,12 +71,12 @@ impl Inbox {
         None
     }
 
-    /// Has all that comes wait for the caller, unless somebody is at it.
+    /// Claims the inbox if it is idle, so that events queue up until the caller drains them.
     fn hold(&self) -> bool {
         !std::mem::replace(&mut self.0.lock().is_busy, true)
     }
 
-    /// What is to be done next; without anything the caller is done.
+    /// The next event. `None` releases the inbox.
     fn next(&self) -> Option<Event> {
         let mut waiting = self.0.lock();
         let next = waiting.events.pop_front();
@@ -109,7 +110,7 @@ impl Group {
         }
     }
 
-    /// Has `act` done in its turn.
+    /// Runs `action` in order with the other events.
     pub(crate) fn have(
         self: &Arc<Self>,
         act: impl FnOnce(&mut Raft<ReplyTo>, &mut Hands<'_>) + Send + 'static,
@@ -117,14 +118,14 @@ impl Group {
         self.post(Event::Other(Box::new(act)));
     }
 
-    /// Does all that has come.
+    /// Handles all queued events.
     pub(crate) fn work_off(self: &Arc<Self>) {
         while let Some(event) = self.inbox.next() {
             self.handle(event);
         }
     }
 
-    /// What `propose` proposes here is written together, if it can be.
+    /// Runs `propose` and, if possible, writes its proposals as one batch.
     pub fn together<T>(self: &Arc<Self>, propose: impl FnOnce() -> T) -> T {
         struct Held<'a>(&'a Arc<Group>);
         impl Drop for Held<'_> {
@@ -136,8 +137,8 @@ impl Group {
         propose()
     }
 
-    /// Writes are durable. The journal's thread has more to do than what others have brought
-    /// meanwhile.
+    /// Reports durable writes. Events queued in the meantime go to a worker, to keep the journal
+    /// thread free.
     fn written(self: &Arc<Self>, io: u64) {
         if let Some(event) = self.inbox.put(Event::Written(io)) {
             self.handle(event);
@@ -154,7 +155,7 @@ impl Group {
     }
 
     fn handle(self: &Arc<Self>, event: Event) {
-        // Who waits for an answer is refused.
+        // Dropping the event rejects any request that waits for a response.
         if self.has_ended() || self.is_stopping() {
             return;
         }
@@ -169,12 +170,12 @@ impl Group {
             hands.settle(&mut state);
         }));
         if handled.is_err() {
-            self.end("a defect");
+            self.end("internal error (panic)");
         }
     }
 }
 
-/// What acts for the Raft core of a group.
+/// Performs I/O on behalf of a group's Raft core.
 pub struct Hands<'a> {
     pub group: &'a Arc<Group>,
     pub now: Instant,
@@ -224,7 +225,7 @@ impl Hands<'_> {
         }
     }
 
-    /// Writes a command, and with it those that have come right behind it.
+    /// Writes a command together with the proposals queued directly behind it.
     fn propose(&mut self, state: &mut State, command: Command, proposer: Proposer) {
         let (now, raft) = (self.now, &mut state.raft);
         let mut payloads = vec![Payload::Normal(command)];
@@ -236,7 +237,7 @@ impl Hands<'_> {
             proposers.push(proposer);
         }
         let is_alive = |broker| self.group.context.transport.is_alive(broker);
-        // Without the others it would only lie about.
+        // Without a majority the entry would only stay uncommitted in the log.
         let can_write = raft.is_followed(now, LEASE) || raft.members().majority(is_alive);
         let written = can_write.then(|| raft.propose(now, payloads, self));
         match written {
@@ -249,7 +250,7 @@ impl Hands<'_> {
         }
     }
 
-    /// Tells others what has changed.
+    /// Publishes changes of the leader and the commit index.
     fn settle(&mut self, state: &mut State) {
         let raft = &mut state.raft;
         self.group.tell_leader(raft.leader(), raft.term());
@@ -259,7 +260,7 @@ impl Hands<'_> {
         }
         match (raft.untold(), &self.group.machine.machine) {
             (None, _) => return,
-            // Followers of the metadata act on commits at once.
+            // Followers of the metadata group act on commits immediately.
             (_, Machine::Metadata(_)) => raft.tell_commits(self.now, |_| Duration::ZERO, self),
             (Some(true), _) => raft.tell_commits(self.now, untold_max, self),
             (Some(false), _) => {}
@@ -270,7 +271,7 @@ impl Hands<'_> {
         }
     }
 
-    /// For the journal, which must not keep the group.
+    /// A journal completion callback, which must not keep the group alive.
     fn once_written(&self, io: u64) -> Completion {
         let group = Arc::downgrade(self.group);
         Box::new(move || {
@@ -286,12 +287,12 @@ impl Hands<'_> {
     }
 }
 
-/// How long a follower may not hear of a commit when nobody reads from it. The next entry tells of it
-/// as well, and often comes soon: otherwise such messages would be half of all where records come one
-/// by one.
+/// How long a commit notification may be delayed for a follower that serves no consumers. The next
+/// entry carries the commit index too, and often follows soon. Without the delay, notifications
+/// would be half of all messages when records arrive one at a time.
 const UNREAD_UNTOLD: Delay = Delay::Middle;
 
-/// The same of any follower: consumers wait for the news.
+/// The maximum delay of a commit notification: none if consumers fetch from the follower.
 fn untold_max(is_read: bool) -> Duration {
     match is_read {
         true => Duration::ZERO,

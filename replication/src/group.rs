@@ -28,7 +28,7 @@ use std::time::Duration;
 use tidelog_storage::ids::GroupId;
 use tokio::time::Instant;
 
-/// Everything a group needs besides its own state.
+/// Broker-wide services that a Raft group uses.
 #[derive(Clone)]
 pub struct GroupContext {
     pub broker: BrokerId,
@@ -45,16 +45,16 @@ pub struct GroupContext {
 pub struct GroupReplicas {
     /// In preference order.
     pub replicas: Vec<BrokerId>,
-    /// The first voters, the same on all of them; empty on a replica that comes later.
+    /// The initial voters, identical on all of them. Empty on a replica that was added later.
     pub founders: Vec<BrokerId>,
 }
 
-/// What changes with each event.
+/// The state that events modify.
 pub struct State {
     pub raft: Raft<ReplyTo>,
-    /// As far as what is committed is being applied.
+    /// The commit index most recently passed to the state machine.
     pub committed: u64,
-    /// Followers that nobody reads from will be told of commits.
+    /// A commit notification is scheduled for followers that serve no consumers.
     pub tells: bool,
     pub used: Use,
 }
@@ -65,27 +65,27 @@ pub struct Group {
     pub machine: Arc<GroupMachine>,
     pub(crate) inbox: Inbox,
     pub(crate) state: Mutex<State>,
-    /// Who leads, as [`Told`].
+    /// The current leader and epoch, as a [`PackedLeader`].
     told: AtomicU64,
     pub(crate) proposers: Proposers,
     pub(crate) applying: Mutex<Applying>,
-    /// Woken when another replica has answered.
+    /// Woken when another replica responds.
     pub(crate) answered: Waiters,
-    /// Replicas in preference order, as the metadata name them; while it moves, those that come
-    /// and those that go.
+    /// Replicas in preference order, as listed in the metadata. During a reassignment, includes
+    /// both added and removed replicas.
     replicas: RwLock<Arc<[BrokerId]>>,
-    /// Its first voters, when this replica is one of them.
+    /// The initial voters, if this replica is one of them.
     founders: Vec<BrokerId>,
-    /// What a replica that has lost its past may take part in.
+    /// Restricts voting by a replica that has lost its state.
     pub guard: Guard,
     pub(crate) context: GroupContext,
-    /// Where its log ended at the last look at a move.
+    /// The time and last log index at the previous reassignment check.
     round: Mutex<Option<(Instant, u64)>>,
-    /// Something went wrong that cannot be made up for: this replica takes no part any more.
+    /// The replica hit an unrecoverable error and no longer takes part in the group.
     ended: AtomicBool,
 }
 
-/// Who leads in which epoch, in one number.
+/// A leader and its epoch, packed into one integer.
 struct Told(u64);
 
 impl Told {
@@ -159,12 +159,12 @@ impl Group {
         })
     }
 
-    /// Looks at the Raft core.
+    /// Runs `inspect` with read access to the Raft core.
     pub(crate) fn look<T>(&self, look: impl FnOnce(&Raft<ReplyTo>) -> T) -> T {
         look(&self.state.lock().raft)
     }
 
-    /// Tells the leader table and waiting requests who leads, if that is news.
+    /// Publishes a leader change to the leader table and to waiting requests.
     pub(crate) fn tell_leader(&self, leader: Option<BrokerId>, term: u64) {
         let now = Told::new(leader, leader_epoch(term));
         let before = Told(self.told.load(Ordering::Acquire));
@@ -183,7 +183,7 @@ impl Group {
         self.machine.waiters.wake();
     }
 
-    /// Replicas in preference order, as the metadata name them.
+    /// Replicas in preference order, as listed in the metadata.
     pub fn replicas(&self) -> Arc<[BrokerId]> {
         self.replicas.read().clone()
     }
@@ -195,8 +195,8 @@ impl Group {
         }
     }
 
-    /// Begins a round in which replicas that come catch up; where the log ended when the last one
-    /// began, unless that is long ago.
+    /// Starts a catch-up round for added replicas. Returns the last log index at the start of the
+    /// previous round, if that was recent.
     pub(crate) fn begin_round(&self) -> Option<u64> {
         const ROUND_MAX: Duration = Duration::from_secs(5);
         let last = self
@@ -207,9 +207,9 @@ impl Group {
             .map(|(_, end)| end)
     }
 
-    /// Its first voters, none on a replica that came later, in the order of preference that the
-    /// metadata have now: whoever opened its replica before that was changed must agree with
-    /// the others on who is first.
+    /// The initial voters in the metadata's current preference order; empty on a replica that was
+    /// added later. Replicas opened before and after a change of order must agree on which is
+    /// first.
     pub fn founders_by_preference(&self) -> Vec<BrokerId> {
         let replicas = self.replicas();
         let mut founders = self.founders.clone();
@@ -217,13 +217,13 @@ impl Group {
         founders
     }
 
-    /// The broker that forms the group; `None` on a replica that came later.
+    /// The broker that bootstraps the group; `None` on a replica that was added later.
     pub fn first_founder(&self) -> Option<BrokerId> {
         self.founders.first().copied()
     }
 
-    /// Whether this replica may vote. One that was added to the group may once its log has reached
-    /// its floor.
+    /// Whether this replica may vote. A replica that was added to the group may vote once its log
+    /// has reached its floor.
     pub fn may_vote(&self) -> bool {
         if self.guard.is_joining() {
             self.guard.log_reached(self.last_log_id());
@@ -231,13 +231,13 @@ impl Group {
         self.guard.may_vote()
     }
 
-    /// Whether this replica may stand for election.
+    /// Whether this replica may campaign.
     pub fn may_stand(&self) -> bool {
         self.may_vote() || self.guard.may_stand_again(self.term(), self.last_log_id())
     }
 
-    /// Makes the founders the group's first voters. Does nothing on a replica that came later or has
-    /// lost its past, or where it was done before, here or by another one.
+    /// Writes the initial voters as the group's first configuration. Does nothing if this replica
+    /// was added later or has lost its state, or if any replica has already done so.
     pub fn form(self: &Arc<Self>) {
         if self.founders.is_empty() || self.guard.is_lost() {
             return;
@@ -248,12 +248,12 @@ impl Group {
         });
     }
 
-    /// Stands for election, if the others would vote for this replica.
+    /// Starts a pre-vote, and campaigns if it succeeds.
     pub fn stand(self: &Arc<Self>) {
         self.have(|raft, hands| raft.ask_around(hands.now, hands));
     }
 
-    /// `(leader, epoch)` as this replica knows them.
+    /// `(leader, epoch)` as known to this replica.
     pub fn leader(&self) -> (Option<BrokerId>, i32) {
         let told = Told(self.told.load(Ordering::Acquire));
         (told.leader().filter(|_| !self.has_ended()), told.epoch())
@@ -263,13 +263,13 @@ impl Group {
         self.leader().0 == Some(self.context.broker)
     }
 
-    /// Leads, and has applied everything committed in earlier terms.
+    /// Whether this replica leads and has applied everything committed in earlier terms.
     pub fn is_ready_leader(&self) -> bool {
         let (leader, epoch) = self.leader();
         leader == Some(self.context.broker) && leader_epoch(self.machine.applied_term()) >= epoch
     }
 
-    /// Follows a leader that lives, and has applied all that it missed.
+    /// Whether this replica follows a live leader and has applied all entries that it missed.
     pub fn is_abreast(&self) -> bool {
         let is_alive = |leader| self.context.transport.is_alive(leader);
         let applied = self.machine.applied_end();
@@ -284,7 +284,7 @@ impl Group {
         self.propose_counted(command, None)
     }
 
-    /// The same for one that is counted as long as it is under way.
+    /// Like `propose`, and keeps `in_flight` until the command is decided.
     pub fn propose_counted(
         self: &Arc<Self>,
         command: Command,
@@ -303,12 +303,12 @@ impl Group {
         }
     }
 
-    /// Hands leadership to `to`.
+    /// Transfers leadership to `to`.
     pub fn transfer_leader(self: &Arc<Self>, to: BrokerId) {
         self.have(move |raft, hands| raft.hand_over(to, hands));
     }
 
-    /// Index up to which each member is known to have the log, on the leader.
+    /// The match index of each member; `None` unless this replica leads.
     pub fn matched(&self) -> Option<BTreeMap<BrokerId, u64>> {
         self.look(|raft| {
             let own = (self.context.broker, raft.reaches()?);
@@ -318,27 +318,27 @@ impl Group {
         })
     }
 
-    /// Index of the last log entry here.
+    /// Index of the last local log entry.
     pub fn last_index(&self) -> u64 {
         self.log_end().saturating_sub(1)
     }
 
-    /// The last log entry here, purged or not, synced or not.
+    /// Id of the last local log entry, even if it is purged or not yet synced.
     pub fn last_log_id(&self) -> Option<LogId> {
         self.look(Raft::last)
     }
 
-    /// One past the index of the last log entry here.
+    /// One past the index of the last local log entry.
     pub fn log_end(&self) -> u64 {
         self.look(Raft::end)
     }
 
-    /// One past the last index that is committed, as far as is known here.
+    /// One past the last index known to be committed.
     pub fn committed_end(&self) -> u64 {
         self.look(Raft::committed)
     }
 
-    /// Greatest term this replica has voted in or heard of.
+    /// Highest term that this replica has voted in or seen.
     pub fn term(&self) -> u64 {
         self.look(Raft::term)
     }
@@ -353,12 +353,12 @@ impl Group {
         self.leader().0.is_none() && self.log_end() == 0 && !self.has_voters()
     }
 
-    /// Whether the group has been initialised, here or by another replica.
+    /// Whether the group has been bootstrapped, by this or another replica.
     pub fn has_voters(&self) -> bool {
         self.look(|raft| !raft.members().configs.is_empty())
     }
 
-    /// Votes for one that is never heard of again.
+    /// For tests: votes for a candidate that then disappears.
     #[cfg(debug_assertions)]
     pub(crate) fn vote_for(self: &Arc<Self>, broker: BrokerId) {
         let vote = Vote {
@@ -375,7 +375,7 @@ impl Group {
         self.post(Event::Vote(ballot, ReplyTo::nobody()));
     }
 
-    /// Hears from a leader that asks where its log ends, and is never heard of again.
+    /// For tests: receives a probe from a leader that then disappears.
     #[cfg(debug_assertions)]
     pub(crate) fn hear_from(self: &Arc<Self>, leader: BrokerId) {
         let append = crate::raft::Append {
@@ -399,23 +399,22 @@ impl Group {
         self.ended.load(Ordering::Acquire)
     }
 
-    /// Ends this replica for a reason that cannot be made up for. The broker goes on with its other
-    /// groups, and the other replicas with this one.
+    /// Takes this replica out of service after an unrecoverable error. The broker's other groups,
+    /// and this group's other replicas, continue.
     pub(crate) fn end(&self, reason: &str) {
         if self.is_stopping() || self.ended.swap(true, Ordering::AcqRel) {
             return;
         }
         tracing::error!(
             group = self.id.0,
-            "this replica has ended ({reason}); it takes no part until the broker is started again"
+            "replica failed ({reason}); it stays offline until the broker is restarted"
         );
         self.proposers.end();
         self.context.leaders.resigned(self.id);
         self.machine.waiters.wake();
     }
 
-    /// Forgets entries that are applied, but for those that a living follower has not been sent, with
-    /// `keep_unsent`.
+    /// Purges applied entries. With `keep_unsent`, keeps those not yet sent to a live follower.
     pub(crate) fn purge(&self, keep_unsent: bool) {
         let Some(applied) = self.machine.applied_log_id() else {
             return;
@@ -433,7 +432,7 @@ impl Group {
         }
     }
 
-    /// Ends the replica's part. When this returns, nothing is applied any more.
+    /// Stops the replica. No entries are applied after this returns.
     pub async fn stop(&self) {
         const LOOK_AGAIN: Duration = Duration::from_millis(2);
         self.machine.stop();

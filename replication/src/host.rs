@@ -1,9 +1,9 @@
-//! What a broker runs on: the machine, or a simulated one.
+//! The machine that a broker runs on, real or simulated.
 //!
-//! [`Host::System`] is the system's network, threads for work that waits for the disk, and the
-//! journal's own threads. A [`SimulatedHost`] takes their places in the simulation (`simulation/`),
-//! where one thread runs several brokers and a seed decides what happens when. Time is tokio's
-//! everywhere, which a simulation can stop and move.
+//! [`Host::System`] uses the operating system's network, a blocking thread pool for disk work, and
+//! the journal's own threads. A [`SimulatedHost`] replaces them in the simulation (`simulation/`),
+//! where one thread runs several brokers and a seed determines the schedule. All code uses tokio's
+//! clock, which a simulation can pause and advance.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,19 +19,19 @@ pub enum Host {
     Simulated(Arc<dyn SimulatedHost>),
 }
 
-/// A machine that is not there: its network, and its disk.
+/// A simulated machine's network and disk.
 pub trait SimulatedHost: SimulatedNetwork {
-    /// Opens a journal whose turns are taken by this host.
+    /// Opens a journal that this host drives step by step.
     ///
     /// # Errors
-    /// Those of [`Journal::open`].
+    /// Same as [`Journal::open`].
     fn open_journal(&self, config: JournalConfig) -> Result<(Journal, Recovered), StorageError>;
-    /// How long the next work on the disk takes.
+    /// Simulated duration of the next disk operation.
     fn disk_time(&self) -> Duration;
 }
 
 impl Host {
-    /// What it listens at and connects with.
+    /// The network used to listen and connect.
     pub fn network(&self) -> Network {
         match self {
             Host::System => Network::System,
@@ -39,7 +39,7 @@ impl Host {
         }
     }
 
-    /// Does work that waits for the disk where it holds nothing up.
+    /// Runs blocking disk work off the async workers.
     pub fn disk_work<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,

@@ -1,26 +1,27 @@
-//! Replication: a Raft group for each partition, and one for the metadata.
+//! Replication: one Raft group per partition, and one for the cluster metadata.
 //!
-//! The rooms: [`node`] starts and stops everything one broker replicates; [`partition`] is one
-//! replica of one partition, and `coming` tells where in its log batches will be. `group` is one
-//! replica of one group. What comes to it goes through `events` to `raft`, which decides and knows
-//! nothing of disks and networks; `proposers` are told what became of their commands. `log_store`
-//! keeps its log over the shared journal, `apply` has `state_machine` apply committed entries, and
-//! `copying` gets what a leader has in place of a log that it has forgotten. `workers` and `later` are
-//! the tasks and timers that all groups share, and `rests` gives back what those need that are not
-//! used.
+//! [`node`] starts and stops all replicas of a broker. [`partition`] is one replica of a partition,
+//! and `offset_prediction` predicts the offsets of its in-flight batches. `group` is one replica of
+//! a Raft group. Its input passes through `events` to `raft`, the consensus core, which does no
+//! disk or network I/O. `proposals` returns the outcome of each command to its proposer.
+//! `log_store` keeps the Raft log in the shared journal, `apply` feeds committed entries to
+//! `state_machine`, and `snapshot` installs a snapshot when the leader has purged the entries that
+//! a follower needs. `workers` and `timers` are shared by all groups, and `idle` releases the
+//! resources of unused replicas.
 //!
-//! `transport` carries messages of all groups between two brokers over one stream, `messages` is their
-//! wire form, and `calls` are the broker's own requests over it, on what [`host`] stands for, the
-//! machine or a simulated one; `detector` notices dead brokers, `elections` finds new leaders for
-//! their groups, `lease` proves that a leader still leads, `balance` brings leadership back and
-//! `elect` gives it to a replica that was asked for; `membership` moves replicas and `throttle` slows
-//! their copies down, `metadata_group` opens, forms and proposes to group 0, and `quorum` tells how
-//! far the replicas of the metadata group are. `in_sync` tracks which followers have caught up.
+//! `transport` multiplexes the messages of all groups over one stream per pair of brokers,
+//! `messages` defines their wire format, and `rpc` carries the broker's own requests on the same
+//! stream. [`host`] abstracts the real or simulated machine. `detector` detects failed brokers,
+//! `elections` elects new leaders for their groups, and `lease` confirms that a leader is still
+//! current. `balance` returns leadership to preferred replicas, and `leader_transfer` moves it on
+//! request. `membership` reassigns replicas and `throttle` limits the bandwidth of reassignments.
+//! `metadata_group` opens, bootstraps and proposes to group 0, and `quorum` reports the progress of
+//! its replicas. `in_sync` tracks which followers have caught up.
 //!
 //! `log_end` decides whether a replica may report the end of its log, using `broker_lease` and
 //! `interruptions`. `rebuild` restricts replicas that have lost their state or were added later.
 //!
-//! Data goes one way: `broker → replication → storage`.
+//! Data flows one way: `broker → replication → storage`.
 
 mod apply;
 mod balance;
@@ -66,8 +67,8 @@ mod types;
 mod waiters;
 mod workers;
 
-/// On an asynchronous function: returns its future in a box. Its code is then compiled with
-/// this crate, and not again with each crate that awaits it.
+/// Attribute that boxes the future of an async function, so that its code is compiled once with
+/// this crate instead of with every crate that awaits it.
 pub(crate) use async_recursion::async_recursion as boxed;
 
 pub use calls::Calls;

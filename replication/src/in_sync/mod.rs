@@ -27,11 +27,12 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tracker::FollowerProgress;
 
-/// Pause between two rounds of checks, for each [`PARTITIONS_PER_INTERVAL`] partitions in them.
+/// Interval between rounds of checks, per [`PARTITIONS_PER_INTERVAL`] partitions in a round.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const PARTITIONS_PER_INTERVAL: usize = 1000;
 const CHECK_INTERVAL_MAX: Duration = Duration::from_millis(500);
-/// A log with so few entries has only just been created: members, and its leaders' blank entries.
+/// A log this short was just created: it holds only the configuration and the leaders' blank
+/// entries.
 const NEW_LOG_END: u64 = 3;
 
 /// The result of one check on the leader.
@@ -94,7 +95,7 @@ pub async fn report_changes(shared: Arc<NodeShared>, mut stop: watch::Receiver<b
 }
 
 impl Partition {
-    /// Has the in-sync replicas checked soon. Cheap enough for every write.
+    /// Schedules an ISR check. Cheap enough to call on every write.
     pub(crate) fn queue_in_sync_check(&self) {
         let queued = &self.is_check_queued;
         if !queued.load(Ordering::SeqCst) && !queued.swap(true, Ordering::SeqCst) {
@@ -151,7 +152,7 @@ impl Partition {
         })
     }
 
-    /// A check outside the rounds, which leaves reporting to the next round.
+    /// Checks immediately, and leaves reporting to the next round.
     fn check_in_sync_now(&self) -> Option<Check> {
         let check = self.check_in_sync()?;
         let leaders = &self.group.context.leaders;
@@ -161,8 +162,8 @@ impl Partition {
         Some(check)
     }
 
-    /// The replicas that are caught up, in order of preference: on the leader as they are now, and
-    /// elsewhere as the leader has last reported them.
+    /// The in-sync replicas, in order of preference: the current set on the leader, and the
+    /// leader's last report elsewhere.
     pub fn in_sync_replicas(&self) -> Vec<BrokerId> {
         if let Some(check) = self.check_in_sync_now() {
             return check.in_sync;
@@ -185,8 +186,8 @@ impl Partition {
         !is_new && self.group.leader().0.is_some() && !self.is_abreast()
     }
 
-    /// Whether this replica leads, or is in sync both by its own and by its leader's knowledge. The
-    /// leader's last report alone could be from before this broker's restart.
+    /// Whether this replica leads, or is in sync according to both itself and its leader. The
+    /// leader's last report alone could predate this broker's restart.
     pub fn is_caught_up(&self) -> bool {
         let me = self.transport.identity.broker;
         self.group.is_leader() || self.is_abreast() && self.in_sync_replicas().contains(&me)
