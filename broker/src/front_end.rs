@@ -1,6 +1,6 @@
-//! What front ends stand on that do not speak Kafka's protocol, such as pages for browsers: they find
-//! out who their user is, and ask the cluster in that user's name. So nobody gets by another door
-//! what the rules do not allow.
+//! The broker's interface for front ends that do not speak the Kafka protocol, such as the web
+//! console. A front end authenticates its user and sends requests on that user's behalf, so the
+//! same ACLs apply as for Kafka clients.
 
 mod figures;
 mod inside;
@@ -31,10 +31,10 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 use turns::Turns;
 
-/// Bytes that are under way in either direction of a connection.
+/// The buffer size of an in-process connection, per direction.
 const UNDER_WAY: usize = 256 << 10;
 
-/// A broker, for its front ends.
+/// A front end's handle to the broker.
 #[derive(Clone)]
 pub struct FrontEnd {
     clients: Clients,
@@ -42,10 +42,10 @@ pub struct FrontEnd {
     logins: Arc<Turns>,
 }
 
-/// Whoever uses a front end.
+/// A user of a front end.
 #[derive(Debug, Clone)]
 pub struct User {
-    /// Without `User:`; nobody in particular is [`FrontEnd::anybody`].
+    /// The name without the `User:` prefix. The anonymous user is [`FrontEnd::anonymous_name`].
     pub name: String,
     pub peer: SocketAddr,
 }
@@ -53,7 +53,7 @@ pub struct User {
 /// Why a user was not authenticated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum LoginError {
-    #[error("no user has this name and password")]
+    #[error("invalid user name or password")]
     WrongCredentials,
     #[error("the broker has not caught up with the cluster's metadata yet; try again later")]
     NotCaughtUp,
@@ -82,23 +82,23 @@ impl FrontEnd {
         &self.clients.broker
     }
 
-    /// The name of those who need not say who they are.
+    /// The name of the anonymous user.
     pub fn anybody() -> String {
         Principal::anonymous().name().to_owned()
     }
 
-    /// Whether users who come from that address have to say who they are, as clients have to.
+    /// Whether users from this address must authenticate, as Kafka clients must.
     pub fn needs_login(&self, from: IpAddr) -> bool {
         !self.config().takes_anybody_by_http(from)
     }
 
-    /// Whether there is anybody who has a password.
+    /// Whether any user has a password.
     pub fn has_users(&self) -> bool {
         let image = self.broker().cluster.metadata.load();
         !image.access.users.is_empty()
     }
 
-    /// Another number after each change of a user's passwords; `None` where there is no such user.
+    /// A fingerprint that changes with the user's passwords. `None` if the user does not exist.
     pub fn credentials(&self, name: &str) -> Option<u64> {
         let image = self.broker().cluster.metadata.load();
         let mut hasher = DefaultHasher::new();
@@ -107,12 +107,12 @@ impl FrontEnd {
         Some(hasher.finish())
     }
 
-    /// Checks the password of one of the cluster's users, and notes it in the audit log. Whoever is
-    /// refused waits for a while, as at a listener, and others at the same address with them.
+    /// Checks a user's password and writes the result to the audit log. As on a listener, a failure
+    /// is delayed, which also delays other attempts from the same address.
     ///
     /// # Errors
-    /// When it is another one, or there is no such user: which of the two nobody is told. A broker
-    /// that has not caught up with the metadata checks no password.
+    /// Returns the same error for a wrong password and an unknown user. A broker that has not
+    /// caught up with the metadata checks no passwords.
     pub async fn log_in(&self, user: &User, password: &str) -> Result<(), LoginError> {
         if !self.broker().has_caught_up() {
             return Err(LoginError::NotCaughtUp);
@@ -143,7 +143,9 @@ impl FrontEnd {
         let outcome = match exchange.next(&knowledge, message.as_bytes()).await {
             Step::LoggedIn(proof) if !proof.by_token => Ok(()),
             Step::Refused(Refusal { reason, .. }) => Err(reason),
-            Step::LoggedIn(_) | Step::Answer(_) => Err("it is not a password".to_owned()),
+            Step::LoggedIn(_) | Step::Answer(_) => {
+                Err("the credential is not a password".to_owned())
+            }
         };
         let listener = self.listener();
         let who = Principal::named(&user.name);
@@ -152,7 +154,7 @@ impl FrontEnd {
         outcome.map_err(|_| LoginError::WrongCredentials)
     }
 
-    /// By whose addresses front ends reach brokers.
+    /// The listener whose addresses front ends use to reach brokers.
     fn listener(&self) -> Listener {
         let cluster = &self.broker().cluster;
         let image = cluster.metadata.load();
@@ -168,16 +170,16 @@ impl FrontEnd {
         let image = cluster.metadata.load();
         let here = image.brokers.get(&cluster.id);
         let address = here.and_then(|broker| broker.address_for(&self.listener().name));
-        // One that has not registered yet is asked before it knows where it is.
+        // A broker that has not registered yet has no advertised address.
         address.map_or_else(|| HERE.to_owned(), |(host, port)| at(host, port))
     }
 
-    /// A connection of Kafka's protocol in the name of `user`, to the broker at an address that
-    /// clients are told. Requests to other brokers have a mebibyte at most
+    /// Opens a Kafka protocol connection on behalf of `user` to the broker with the given
+    /// advertised address. Requests to other brokers are limited to 1 MiB
     /// ([`crate::protocols::kafka::in_name`]).
     ///
     /// # Errors
-    /// When no broker has that address.
+    /// Fails if no broker has that address.
     pub fn connect(&self, user: &User, address: &str) -> io::Result<DuplexStream> {
         let cluster = &self.broker().cluster;
         let listener = self.listener();
@@ -217,8 +219,8 @@ impl FrontEnd {
         Ok(theirs)
     }
 
-    /// Whether `user` may do something to what is named, or without a name to anything of that kind.
-    /// Nobody is told, and the audit log neither.
+    /// Whether `user` is authorized for `operation` on the named resource or, if the name is empty,
+    /// on any resource of that type. The decision is not logged or audited.
     pub fn may(&self, user: &User, operation: Operation, named: (Resource, &str)) -> bool {
         let principal = Principal::named(&user.name);
         let who = (&principal, user.peer.ip());
@@ -241,12 +243,12 @@ impl FrontEnd {
             let decision = broker.access.decide(who, Operation::Describe, named);
             decision.is_allowed
         };
-        // Of many thousands each has to be judged.
+        // Authorizing thousands of topics can be slow.
         blocking(|| image.topics.values().filter(sees).cloned().collect())
     }
 }
 
-/// Where a front end's own broker always is.
+/// A placeholder address that always reaches the front end's own broker.
 const HERE: &str = "localhost:0";
 
 fn at(host: &str, port: u16) -> String {

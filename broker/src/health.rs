@@ -1,14 +1,15 @@
-//! Whether this broker serves clients and, if not, why: in words that an operator can act on.
+//! Reports whether this broker is ready to serve clients and, if not, why.
 //!
-//! A broker that is not ready is taken out of service by Kubernetes and the like, and their rolling
-//! updates wait for it. So a *reason* is only what keeps this broker from serving, or makes it
-//! unsafe to stop the next one: replicas that have not caught up since the start. What it would
-//! not help to take a broker away for is a *note*: partitions that others have to mend, and a full
-//! disk, from which consumers still read and for which an update may bring the remedy.
+//! Orchestrators such as Kubernetes take an unready broker out of service and pause rolling updates
+//! for it. A *reason* is therefore only a condition that keeps this broker from serving, or that
+//! makes it unsafe to stop the next one: replicas that have not caught up since startup. A
+//! condition that removing the broker would not help is a *note*: partitions that other brokers
+//! must repair, and a full disk, from which consumers can still read and which an update may fix.
 //!
-//! That the metadata group has a majority is told by the connections to its voters: a broker whose
-//! process has ended is missed at once, a silent one after `peer.suspicion.timeout.ms`. A leader
-//! alone would not do, as one that has lost its majority goes on taking itself for the leader.
+//! The metadata quorum is inferred from the connections to its voters. A broker whose process has
+//! exited is noticed immediately, an unreachable one after `peer.suspicion.timeout.ms`. Knowing a
+//! leader is not enough, because a leader that has lost its majority still considers itself the
+//! leader.
 
 pub(crate) mod catch_up;
 mod partitions;
@@ -23,7 +24,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use tidelog_replication::{BrokerId, METADATA_GROUP};
 
-/// Partitions that are named in one line.
+/// The most partitions listed by name in one line.
 const NAMED_MAX: usize = 5;
 
 /// Whether a report may name partitions. Topic names are confidential.
@@ -33,18 +34,18 @@ pub enum Detail {
     Counts,
 }
 
-/// What is wrong with one broker, one line each.
+/// The problems of one broker, one line each.
 #[derive(Debug, Default)]
 pub struct Health {
-    /// Why it is not ready; empty when it is.
+    /// Why the broker is not ready. Empty if it is ready.
     pub reasons: Vec<String>,
-    /// What else somebody should know.
+    /// Problems that do not affect readiness.
     pub notes: Vec<String>,
     pub partitions: Partitions,
 }
 
 impl Health {
-    /// Looks at everything that is known here, and asks nobody.
+    /// Evaluates local state only, without contacting other brokers.
     pub fn of(cluster: &Cluster) -> Health {
         Health::with_detail(cluster, Detail::Names)
     }
@@ -54,7 +55,7 @@ impl Health {
         let image = cluster.metadata.load();
         let mut reasons = without_metadata(cluster);
         if reasons.is_empty() && !*cluster.registered.borrow() {
-            let waits = "waits for the leader of the metadata group to register this broker";
+            let waits = "waiting for the leader of the metadata group to register this broker";
             reasons.push(waits.to_owned());
         }
         if reasons.is_empty() {
@@ -64,7 +65,7 @@ impl Health {
             let missing: Vec<_> = unknown.collect();
             if !missing.is_empty() {
                 reasons.push(format!(
-                    "waits for {} of seed.brokers to register for the first time",
+                    "waiting for {} of seed.brokers to register for the first time",
                     named(&missing)
                 ));
                 reasons.extend(troubles(cluster, &missing));
@@ -78,7 +79,8 @@ impl Health {
         let pending = cluster.catch_up.pending(cluster).unwrap_or_default();
         if !pending.is_empty() {
             let line = format!("replicas are catching up: {}", listed(&pending, detail));
-            // On a full disk they cannot, and the remedy may need this broker in service.
+            // Replicas cannot catch up on a full disk, and freeing space may need this broker in
+            // service.
             match cluster.node.disk_has_room() {
                 true => reasons.push(line),
                 false => notes.push(line),
@@ -96,7 +98,7 @@ impl Health {
         self.reasons.is_empty()
     }
 
-    /// A line that says whether it is ready, and one for everything that is wrong.
+    /// Formats one line for the readiness, and one for each reason and note.
     pub fn text(&self) -> String {
         let not = if self.is_ready() { "" } else { "not " };
         let mut text = format!("{not}ready\n");
@@ -116,8 +118,8 @@ impl Health {
     }
 }
 
-/// Why this broker knows no leader of the metadata group that a majority can follow, one line each;
-/// empty when it does.
+/// Explains why this broker knows no metadata leader that is backed by a majority, one line per
+/// reason. Empty if it knows one.
 pub fn without_metadata(cluster: &Cluster) -> Vec<String> {
     let node = &cluster.node;
     let seeds: Vec<_> = cluster.config.seeds().iter().map(|s| s.broker).collect();
@@ -137,16 +139,16 @@ pub fn without_metadata(cluster: &Cluster) -> Vec<String> {
 
 /// The metadata group as one broker sees it.
 struct MetadataGroup {
-    /// One set, or two while they change; empty before the cluster is formed.
+    /// One set, or two during joint consensus. Empty before the cluster is formed.
     voters: Vec<BTreeSet<BrokerId>>,
     seeds: Vec<BrokerId>,
-    /// This broker joins a cluster that others have formed.
+    /// Whether this broker is joining an existing cluster.
     joins: bool,
     has_leader: bool,
 }
 
 impl MetadataGroup {
-    /// What it lacks, and the brokers that are waited for.
+    /// Returns why the group is unavailable, and the brokers that it is waiting for.
     fn lacks(&self, is_there: impl Fn(BrokerId) -> bool) -> Option<(String, Vec<BrokerId>)> {
         let away = |brokers: Vec<BrokerId>| -> Vec<BrokerId> {
             let away = brokers.into_iter().filter(|b| !is_there(*b));
@@ -157,7 +159,8 @@ impl MetadataGroup {
             let away = away(voters.iter().copied().collect());
             if away.len() * 2 >= voters.len() {
                 let waits = format!(
-                    "no majority of the metadata group, so that nothing can be decided: waits for {}",
+                    "no majority of the metadata group is reachable, so metadata cannot \
+                     change: waiting for {}",
                     named(&away)
                 );
                 return Some((waits, away));
@@ -173,17 +176,17 @@ impl MetadataGroup {
         let begun = if self.joins {
             "this broker has not joined the cluster yet"
         } else {
-            "the cluster is not formed yet, which takes all of seed.brokers"
+            "the cluster is not formed yet, which requires all of seed.brokers"
         };
         let away = away(self.seeds.clone());
         if away.is_empty() {
-            return Some((format!("{begun}: that is under way"), away));
+            return Some((format!("{begun}: in progress"), away));
         }
-        Some((format!("{begun}: waits for {}", named(&away)), away))
+        Some((format!("{begun}: waiting for {}", named(&away)), away))
     }
 }
 
-/// Why brokers cannot be spoken to.
+/// Returns the connection error of each unreachable broker in `others`.
 fn troubles(cluster: &Cluster, others: &[BrokerId]) -> Vec<String> {
     let trouble = |other: &BrokerId| {
         let trouble = cluster.node.trouble_with(*other)?;
@@ -203,21 +206,22 @@ fn not_open(cluster: &Cluster, image: &MetadataImage, detail: Detail) -> String 
         }
     }
     if closed.is_empty() {
-        return "replicas are being opened, or removed after they have moved away".to_owned();
+        return "replicas are being opened, or removed after a reassignment".to_owned();
     }
     format!(
-        "replicas are not open yet: {}; the log says why one cannot be opened",
+        "replicas are not open yet: {}; see the broker log for errors",
         listed(&closed, detail)
     )
 }
 
-/// What the broker itself lacks and serves without.
+/// The note for a full disk, with which the broker keeps serving.
 fn full_disk(cluster: &Cluster) -> Option<String> {
     let node = &cluster.node;
     (!node.disk_has_room()).then(|| {
         format!(
-            "the data disk is nearly full, and producers are refused: {} bytes are free, and \
-             disk.reserve.bytes is {}; make room, or delete or shorten topics",
+            "the data disk is nearly full, so produce requests are rejected: {} bytes are \
+             free, and disk.reserve.bytes is {}; free disk space, delete topics or reduce their \
+             retention",
             node.disk_free_bytes(),
             cluster.config.fixed.disk_reserve_bytes
         )
@@ -231,7 +235,7 @@ fn named(brokers: &[BrokerId]) -> String {
     format!("{noun} {}", ids.join(", "))
 }
 
-/// How many, and the first few of them.
+/// Formats the count and the first few names.
 fn listed(names: &[String], detail: Detail) -> String {
     if detail == Detail::Counts {
         return names.len().to_string();
@@ -249,7 +253,7 @@ mod tests {
         ids.iter().copied().map(BrokerId).collect()
     }
 
-    /// What a group of these voters lacks where only some brokers are within reach.
+    /// Why a group with these voters is unavailable if only the given brokers are reachable.
     fn lacks(voters: &[&[i32]], there: &[i32], has_leader: bool) -> Option<String> {
         let group = MetadataGroup {
             voters: voters.iter().map(|set| ids(set)).collect(),
@@ -267,14 +271,14 @@ mod tests {
         for has_leader in [true, false] {
             let alone = lacks(&[&[1, 2, 3]], &[1], has_leader).unwrap();
             assert!(alone.starts_with("no majority"), "{alone}");
-            assert!(alone.ends_with("waits for brokers 2, 3"), "{alone}");
+            assert!(alone.ends_with("waiting for brokers 2, 3"), "{alone}");
         }
-        // Half of them is no majority, and while voters change both sets need one.
+        // Half is not a majority, and joint consensus needs a majority of both sets.
         assert!(lacks(&[&[1, 2]], &[1], true).unwrap().ends_with("broker 2"));
         assert_eq!(lacks(&[&[1]], &[1], true), None);
         assert_eq!(lacks(&[&[1, 2, 3], &[3, 4, 5]], &[1, 3, 4], true), None);
         let half = lacks(&[&[1, 2, 3], &[3, 4, 5]], &[1, 2, 3], true).unwrap();
-        assert!(half.ends_with("waits for brokers 4, 5"), "{half}");
+        assert!(half.ends_with("waiting for brokers 4, 5"), "{half}");
         let elects = lacks(&[&[1, 2, 3]], &[1, 2], false).unwrap();
         assert!(elects.contains("being elected"), "{elects}");
     }
@@ -284,10 +288,10 @@ mod tests {
         for unformed in [&[][..], &[&[][..]][..]] {
             let waits = lacks(unformed, &[1, 3], false).unwrap();
             assert!(waits.contains("not formed yet"), "{waits}");
-            assert!(waits.ends_with("waits for broker 2"), "{waits}");
+            assert!(waits.ends_with("waiting for broker 2"), "{waits}");
             let all = lacks(unformed, &[1, 2, 3], false).unwrap();
-            assert!(all.ends_with("under way"), "{all}");
-            // Told of its leader before it is a member.
+            assert!(all.ends_with("in progress"), "{all}");
+            // A broker can learn of the leader before it becomes a member.
             assert_eq!(lacks(unformed, &[1, 2, 3], true), None);
         }
     }

@@ -1,7 +1,8 @@
-//! `/healthz`, `/readyz`, `/metrics`.
+//! The HTTP server: `/healthz`, `/readyz` and `/metrics`.
 //!
-//! The first two are for everybody who reaches the port, and [`access`] says who may read the last.
-//! [`callers`] come with TLS or without, and [`connection`] serves each within limits. Other pages come from whoever starts the broker.
+//! The first two need no authentication, and [`access`] controls the third. [`accept`] handles TLS
+//! and plaintext clients, and [`connection`] serves each within limits. The code that starts the
+//! broker supplies any other pages.
 
 mod access;
 mod callers;
@@ -26,7 +27,7 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-/// Who has given a wrong password hears of it so late.
+/// The delay before a wrong password is rejected.
 const WRONG_PASSWORD_PAUSE: Duration = Duration::from_millis(100);
 
 struct Server {
@@ -35,7 +36,7 @@ struct Server {
     listener: Listener,
 }
 
-/// Serves until `stop`, and `pages` beside its own.
+/// Serves the built-in endpoints and `pages` until `stop` is set.
 pub async fn serve(
     socket: TcpListener,
     broker: Arc<Broker>,
@@ -92,12 +93,12 @@ async fn readyz(
         Ok(()) => Detail::Names,
         Err(_) => Detail::Counts,
     };
-    // Of thousands of partitions it takes a while.
+    // Slow with thousands of partitions.
     let health = blocking(|| Health::with_detail(&server.broker.cluster, detail));
     tell(&health, &asked)
 }
 
-/// Lines of text, or an object for who asks for JSON.
+/// Formats the health as plain text, or as JSON if the client accepts it.
 fn tell(
     health: &Health,
     asked: &HeaderMap,

@@ -1,4 +1,4 @@
-//! What pages show of the cluster and of the last hour, to those who may see it.
+//! Cluster state and statistics for front ends, filtered by the user's permissions.
 
 use super::{FrontEnd, User};
 use crate::figures::cluster::{self, ClusterState};
@@ -12,13 +12,13 @@ impl FrontEnd {
         self.may(user, Operation::Describe, (Resource::Cluster, CLUSTER))
     }
 
-    /// How the cluster is; `None` for who may not describe it.
+    /// The state of the cluster. `None` if the user lacks Describe on the cluster.
     pub async fn cluster(&self, user: &User) -> Option<ClusterState> {
         if !self.sees_cluster(user) {
             return None;
         }
         let mut state = cluster::look(self.broker()).await;
-        // Numbers are for all who see the cluster, names for who may see what has them.
+        // Counts need only Describe on the cluster. Names also need Describe on the named resource.
         let sees = |kind, name: &str| self.may(user, Operation::Describe, (kind, name));
         let sees_topic = |place: &TopicIndex| sees(Resource::Topic, &place.topic);
         state.first_leaderless.retain(sees_topic);
@@ -34,8 +34,8 @@ impl FrontEnd {
         Some(state)
     }
 
-    /// What was written to a topic, as each leader of its partitions remembers it; empty for who
-    /// may not describe the topic.
+    /// A topic's write rates, as recorded by each leader of its partitions. Empty if the user lacks
+    /// Describe on the topic.
     pub async fn of_topic(&self, user: &User, topic: &str) -> BTreeMap<i32, Vec<ToldSeries>> {
         if !self.may(user, Operation::Describe, (Resource::Topic, topic)) {
             return BTreeMap::new();
@@ -43,7 +43,8 @@ impl FrontEnd {
         cluster::series(self.broker(), &FiguresAsked::Topic(topic.to_owned())).await
     }
 
-    /// The lag of a group, as its coordinators remember it; empty for who may not describe it.
+    /// A group's lag, as recorded by its coordinators. Empty if the user lacks Describe on the
+    /// group.
     pub async fn of_group(&self, user: &User, group: &str) -> BTreeMap<i32, Vec<ToldSeries>> {
         if !self.may(user, Operation::Describe, (Resource::Group, group)) {
             return BTreeMap::new();
@@ -51,8 +52,8 @@ impl FrontEnd {
         cluster::series(self.broker(), &FiguresAsked::Group(group.to_owned())).await
     }
 
-    /// The replicas of some partitions, on all brokers that answer; none for who may not describe
-    /// the cluster.
+    /// The replicas of the given partitions on all brokers that respond. Empty if the user lacks
+    /// Describe on the cluster.
     pub async fn replicas(
         &self,
         user: &User,

@@ -1,4 +1,4 @@
-//! Connections inside this process, and what is asked of other brokers over them.
+//! In-process connections, and the forwarding of their requests to other brokers.
 
 use crate::broker::Broker;
 use crate::protocols::kafka::in_name::{Client, InParts, MESSAGE_BYTES_MAX, WAIT_MAX};
@@ -16,7 +16,7 @@ use tokio::io::{
     ReadBuf,
 };
 
-/// Has another broker answer what comes in, one request after the other.
+/// Forwards the requests on `stream` to another broker, one at a time.
 pub async fn pass_on(broker: Arc<Broker>, client: Client, to: BrokerId, stream: DuplexStream) {
     let mut stream = BufReader::new(stream);
     loop {
@@ -24,7 +24,7 @@ pub async fn pass_on(broker: Arc<Broker>, client: Client, to: BrokerId, stream: 
             Ok(Some(frame)) => frame,
             Ok(None) => return,
             Err(error) => {
-                tracing::debug!("a front end's request: {error}");
+                tracing::debug!("cannot read front end request: {error}");
                 return;
             }
         };
@@ -36,18 +36,18 @@ pub async fn pass_on(broker: Arc<Broker>, client: Client, to: BrokerId, stream: 
         let answer = match answered {
             Ok(answer) => answer,
             Err(refused) => {
-                tracing::debug!("a front end's request: {}", refused.message);
+                tracing::debug!("cannot forward front end request: {}", refused.message);
                 return;
             }
         };
         if let Err(error) = write_answer(&mut stream, answer).await {
-            tracing::debug!("a front end's answer: {error}");
+            tracing::debug!("cannot write response to front end: {error}");
             return;
         }
     }
 }
 
-/// Writes an answer as its parts come, with its length before it.
+/// Writes the length prefix, then the parts of the response as they arrive.
 async fn write_answer(
     stream: &mut BufReader<DuplexStream>,
     mut answer: InParts<'_>,
@@ -66,22 +66,24 @@ async fn write_answer(
     Ok(())
 }
 
-/// Waits until whoever asks has left: a page that is closed needs no answer.
+/// Waits until the client disconnects. A closed page needs no response.
 async fn left(stream: &mut BufReader<impl AsyncRead + Unpin>) {
-    // The next request may come before the answer, and waits for its turn.
+    // A pipelined request stays in the buffer until the current response is sent.
     if let Ok([_, ..]) = stream.fill_buf().await {
         std::future::pending().await
     }
 }
 
-/// `None` at the end.
+/// Returns `None` at the end of the stream.
 async fn read_frame(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<Bytes>> {
     let length = match stream.read_u32().await {
         Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
         length => length?,
     };
     if length as usize > MESSAGE_BYTES_MAX {
-        let reason = format!("{length} bytes, and other brokers take {MESSAGE_BYTES_MAX}");
+        let reason = format!(
+            "request of {length} bytes exceeds the forwarding limit of {MESSAGE_BYTES_MAX} bytes"
+        );
         return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
     }
     let mut frame = BytesMut::new();
@@ -94,7 +96,7 @@ async fn read_frame(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<
     Ok(Some(frame.freeze()))
 }
 
-/// The broker's end of a connection inside this process.
+/// Wraps the broker's end of an in-process connection.
 pub fn stream(ours: DuplexStream) -> Stream {
     Stream::Simulated(Box::new(Inside(BufReader::new(ours))))
 }
@@ -143,13 +145,16 @@ mod tests {
     #[tokio::test]
     async fn a_request_is_read_whole_or_refused_by_its_length() {
         let (mut theirs, mut ours) = duplex(64);
-        theirs.write_all(&[0, 0, 0, 2, 7, 8]).await.expect("room");
+        theirs
+            .write_all(&[0, 0, 0, 2, 7, 8])
+            .await
+            .expect("buffer space");
         let frame = read_frame(&mut ours).await.expect("a request");
         assert_eq!(frame.as_deref(), Some(&[7, 8][..]));
         let too_long = (MESSAGE_BYTES_MAX as u32 + 1).to_be_bytes();
-        theirs.write_all(&too_long).await.expect("room");
+        theirs.write_all(&too_long).await.expect("buffer space");
         let refused = read_frame(&mut ours).now_or_never();
-        let refused = refused.expect("it waits for no byte of it");
+        let refused = refused.expect("rejected without reading the body");
         assert_eq!(
             refused.expect_err("length").kind(),
             io::ErrorKind::InvalidData
@@ -164,12 +169,17 @@ mod tests {
         let mut ours = BufReader::new(ours);
         assert!(
             left(&mut ours).now_or_never().is_none(),
-            "it waits for its answer"
+            "the client is waiting for its response"
         );
-        theirs.write_all(&[0]).await.expect("room");
-        assert!(left(&mut ours).now_or_never().is_none(), "it asks more");
+        theirs.write_all(&[0]).await.expect("buffer space");
+        assert!(
+            left(&mut ours).now_or_never().is_none(),
+            "the client has pipelined a request"
+        );
         ours.consume(1);
         drop(theirs);
-        left(&mut ours).now_or_never().expect("it has left");
+        left(&mut ours)
+            .now_or_never()
+            .expect("the client has disconnected");
     }
 }

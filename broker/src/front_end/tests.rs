@@ -7,7 +7,7 @@ use std::sync::mpsc;
 async fn a_broker_that_has_not_caught_up_checks_no_password() {
     let directory = tempfile::tempdir().expect("a directory");
     let bind = || TcpListener::bind("127.0.0.1:0").expect("a port");
-    // The second broker never answers, so there is no majority.
+    // The second broker never responds, so there is no majority.
     let silent = bind();
     let other = silent.local_addr().expect("an address");
     let own = bind().local_addr().expect("an address");

@@ -1,5 +1,5 @@
-//! Who may try a password next: one at a time from each address. So guessing takes the time of
-//! whoever guesses, and not that of others.
+//! Allows one password attempt at a time per address, so that password guessing delays only the
+//! address that guesses.
 
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -7,12 +7,12 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Arc, Weak};
 use tokio::sync::{Mutex as Turn, OwnedMutexGuard};
 
-/// By address: the turn that whoever tries has, and others wait for.
+/// One lock per address, held for the duration of an attempt.
 #[derive(Default)]
 pub struct Turns(Mutex<HashMap<IpAddr, Weak<Turn<()>>>>);
 
 impl Turns {
-    /// Waits until it is the turn of `address`, which lasts until the answer is dropped.
+    /// Acquires the lock of `address`, which is held until the guard is dropped.
     pub async fn take(&self, address: IpAddr) -> OwnedMutexGuard<()> {
         let whose = network(address);
         let turn = {
@@ -29,7 +29,7 @@ impl Turns {
     }
 }
 
-/// What one household has: an address of IPv4, or 2^64 of IPv6.
+/// The throttling key: an IPv4 address or an IPv6 /64 prefix.
 fn network(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
@@ -48,11 +48,14 @@ mod tests {
         let at = |address: &str| address.parse::<IpAddr>().expect("an address");
         let first = turns.take(at("10.0.0.1")).await;
         let other = turns.take(at("10.0.0.2")).now_or_never();
-        assert!(other.is_some(), "others need not wait");
+        assert!(other.is_some(), "other addresses do not wait");
         let mut again = Box::pin(turns.take(at("::ffff:10.0.0.1")));
-        assert!((&mut again).now_or_never().is_none(), "it is the same");
+        assert!(
+            (&mut again).now_or_never().is_none(),
+            "an IPv4-mapped address shares the lock"
+        );
         drop(first);
-        again.now_or_never().expect("its turn");
+        again.now_or_never().expect("the lock is free");
         let _neighbour = turns.take(at("fd00::1")).await;
         assert!(turns.take(at("fd00::2")).now_or_never().is_none());
         assert!(turns.take(at("fd00:0:0:1::1")).now_or_never().is_some());

@@ -15,7 +15,8 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// How long a partition without a known leader waits for the other brokers to say what they lead.
+/// How long a partition without a known leader waits for the other brokers to report which
+/// partitions they lead.
 const LEADER_LISTS_LIMIT: Duration = Duration::from_secs(2);
 
 struct Replica {

@@ -1,24 +1,25 @@
-//! What partitions lack, by one look at all of them: among tens of thousands another would be felt.
+//! Finds unhealthy partitions in a single pass, because each pass over tens of thousands is
+//! expensive.
 
 use super::{Detail, listed};
 use crate::cluster::Cluster;
 use crate::metadata::MetadataImage;
 use crate::peer_calls::TopicIndex;
 
-/// Of those behind, the ones that are named.
+/// The most under-replicated partitions that are listed by name.
 const BEHIND_NAMED_MAX: usize = 20;
 
-/// Of all that are known here.
+/// The health of all partitions known to this broker.
 #[derive(Debug, Default)]
 pub struct Partitions {
-    /// By the names of their folders.
+    /// Directory names of the partitions without a leader.
     leaderless: Vec<String>,
-    /// Led here, and take no writes.
+    /// Partitions led by this broker that reject writes.
     refusing: Vec<String>,
-    /// Led here, with fewer replicas in sync than there should be.
+    /// The number of under-replicated partitions that this broker leads.
     pub behind: u32,
     pub first_behind: Vec<TopicIndex>,
-    /// Led here, with no other replica in sync.
+    /// The number of partitions that this broker leads with no other replica in sync.
     pub alone: u32,
 }
 
@@ -65,7 +66,7 @@ impl Partitions {
         found
     }
 
-    /// A line for each kind of trouble.
+    /// Returns one line for each kind of problem.
     pub fn notes(&self, detail: Detail) -> Vec<String> {
         let mut notes = Vec::new();
         if !self.leaderless.is_empty() {
@@ -75,15 +76,16 @@ impl Partitions {
         if !self.refusing.is_empty() {
             let refusing = listed(&self.refusing, detail);
             notes.push(format!(
-                "partitions led here that take no writes, as too few replicas are in sync: {refusing}"
+                "partitions led by this broker that reject writes because too few replicas are \
+                 in sync: {refusing}"
             ));
         }
         notes
     }
 }
 
-/// Replicas that a write with `acks=all` takes: a majority, or more where `min.insync.replicas`
-/// says so.
+/// The number of replicas that an `acks=all` write needs: a majority, or `min.insync.replicas` if
+/// that is higher.
 fn needed(replicas: usize, min_insync: usize) -> usize {
     min_insync.min(replicas).max(replicas / 2 + 1)
 }
@@ -96,7 +98,7 @@ mod tests {
     fn writes_take_a_majority_whatever_the_minimum_is() {
         assert_eq!(needed(3, 1), 2);
         assert_eq!(needed(3, 3), 3);
-        // More than there are means all of them.
+        // A minimum above the replication factor means all replicas.
         assert_eq!(needed(3, 5), 3);
         assert_eq!(needed(1, 2), 1);
     }

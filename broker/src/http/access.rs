@@ -1,4 +1,4 @@
-//! Who may read `/metrics`.
+//! Access control for `/metrics`.
 
 use super::callers::Caller;
 use crate::config::ports::HttpCertificates;
@@ -9,21 +9,21 @@ use axum::response::{IntoResponse, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-/// What has to be shown.
+/// The credentials that `/metrics` requires.
 pub struct Access {
     needs_tls: bool,
     certificates: HttpCertificates,
     user: String,
-    /// Empty: none.
+    /// Empty if no password is required.
     password: Secret,
 }
 
-/// What is missing.
+/// The requirement that a request fails.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Denied {
     Encryption,
     Certificate,
-    /// Of the user who has shown a wrong one, if anybody has.
+    /// Holds the user name if the request carried wrong credentials.
     Password(Option<String>),
 }
 
@@ -37,7 +37,7 @@ impl Access {
         }
     }
 
-    /// What operators have to know of a port that others than this machine's users reach.
+    /// Returns a warning if the port is reachable from other hosts and insufficiently secured.
     pub fn warning(&self, listener: &str) -> Option<String> {
         let is_closed = listener.parse::<Address>().is_ok_and(|a| a.is_loopback());
         if is_closed {
@@ -45,9 +45,9 @@ impl Access {
         }
         let is_open = self.password.is_empty() && self.certificates == HttpCertificates::Ignored;
         let warning = if is_open {
-            "whoever reaches it can read /metrics: set http.password"
+            "/metrics can be read without authentication: set http.password"
         } else if !self.needs_tls {
-            "the password for /metrics crosses the network in plain text: set http.tls"
+            "the password for /metrics is sent in plain text: set http.tls"
         } else {
             return None;
         };
@@ -55,7 +55,7 @@ impl Access {
     }
 
     /// # Errors
-    /// What whoever asks has not shown.
+    /// Returns the requirement that the request fails.
     pub fn check(&self, caller: &Caller, asked: &HeaderMap) -> Result<(), Denied> {
         if self.needs_tls && !caller.has_tls {
             return Err(Denied::Encryption);
@@ -85,7 +85,7 @@ impl Access {
     }
 }
 
-/// Name and password by HTTP's Basic scheme (RFC 7617).
+/// Parses the user name and password of HTTP Basic authentication (RFC 7617).
 fn login(asked: &HeaderMap) -> Option<(String, Secret)> {
     let given = asked.get(header::AUTHORIZATION)?.to_str().ok()?;
     let (scheme, encoded) = given.split_once(' ')?;
@@ -101,16 +101,16 @@ impl IntoResponse for Denied {
     fn into_response(self) -> Response {
         match self {
             Denied::Encryption => {
-                (StatusCode::FORBIDDEN, "/metrics is for https only\n").into_response()
+                (StatusCode::FORBIDDEN, "/metrics requires HTTPS\n").into_response()
             }
             Denied::Certificate => {
-                let text = "/metrics is for clients with a certificate only\n";
+                let text = "/metrics requires a client certificate\n";
                 (StatusCode::FORBIDDEN, text).into_response()
             }
             Denied::Password(_) => {
                 let asks = [(header::WWW_AUTHENTICATE, "Basic realm=\"Tidelog\"")];
-                let text =
-                    "/metrics needs the password in http.password, of the user in http.user\n";
+                let text = "/metrics requires the user and password set in http.user and \
+                     http.password\n";
                 (StatusCode::UNAUTHORIZED, asks, text).into_response()
             }
         }
@@ -136,7 +136,7 @@ mod tests {
         HeaderMap::from_iter([(header::AUTHORIZATION, value)])
     }
 
-    /// Settings, whether there are TLS and a certificate, headers, what is missing.
+    /// Settings, TLS, client certificate, headers, expected denial.
     type Case<'a> = (&'a [&'a str], bool, bool, &'a HeaderMap, Option<Denied>);
 
     #[test]

@@ -1,5 +1,5 @@
-//! Connections to the port for HTTP. With TLS there, it takes plain text as well: whoever asks
-//! whether the broker is well need not have certificates.
+//! Opens connections on the HTTP port. A port with TLS also accepts plaintext, so that health
+//! probes need no certificates.
 
 use crate::listeners::tls::Tls;
 use crate::security::Principal;
@@ -7,12 +7,12 @@ use std::net::SocketAddr;
 use tidelog_net::Stream;
 use tidelog_net::tls::HANDSHAKE;
 
-/// Who asks, and how.
+/// The address and transport security of an HTTP client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Caller {
     pub address: SocketAddr,
     pub has_tls: bool,
-    /// That an authority vouches for.
+    /// Whether the client presented a certificate signed by a trusted CA.
     pub has_certificate: bool,
 }
 

@@ -22,7 +22,8 @@ use tidelog_net::{Activity, Busy, ConnectionLimiter, Stream};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-/// After a failed accept. Most likely there are no file descriptors left, and some may become free.
+/// The backoff after a failed accept. The usual cause is a lack of file descriptors, which may be
+/// temporary.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// Bounds the header of a request.
 const BUFFER_BYTES_MAX: usize = 128 * 1024;

@@ -1,4 +1,4 @@
-//! Accepts clients.
+//! Accepts client connections.
 
 use super::admission::Limits;
 use super::listener::Bound;
@@ -13,11 +13,12 @@ use std::time::Duration;
 use tidelog_net::Stream;
 use tokio::sync::watch;
 
-/// How long clients of a broker that has just started wait for it to learn what it missed. As long
-/// as there is no majority it cannot, and is of more use with what it knows.
+/// How long clients wait after startup for the broker to catch up with the metadata. Without a
+/// majority it cannot catch up, and is more useful serving the metadata that it has.
 const START_WAIT: Duration = Duration::from_secs(5);
 
-/// Serves until `stop`: each connection by `serve`, which speaks the listeners' protocol.
+/// Accepts connections until `stop` is set and passes each to `serve`, which implements the
+/// protocol.
 pub async fn serve<S, C>(
     listeners: Vec<Bound>,
     cluster: Arc<Cluster>,
@@ -28,15 +29,14 @@ pub async fn serve<S, C>(
     S: Fn(Stream, Session, watch::Receiver<bool>) -> C + Clone + Send + Sync + 'static,
     C: Future<Output = ()> + Send + 'static,
 {
-    // What a broker knows when it starts may be old: topics that are gone, with replicas that have
-    // not heard of it either and elect a leader. As a broker of Kafka does, it serves nobody before
-    // it knows better.
+    // Metadata can be stale at startup: it may contain deleted topics, whose equally stale replicas
+    // can elect a leader. Like Kafka, the broker serves no clients until it has caught up.
     tokio::select! {
         known = cluster.knows_the_metadata(START_WAIT) => if !known {
             tracing::warn!(
-                "no majority of brokers answered within {START_WAIT:?}; clients are served with \
-                 the metadata of before, and only super users where there are rules; SASL listeners \
-                 close new connections until a majority answers"
+                "no majority of brokers responded within {START_WAIT:?}; serving clients with \
+                 possibly stale metadata, and only super users if ACLs are enabled; SASL \
+                 listeners close new connections until a majority responds"
             );
         },
         _ = stop.wait_for(|s| *s) => return,
@@ -85,7 +85,7 @@ async fn accept<S, C>(
                 let allowed = allowed(&settings.broker, peer.ip());
                 let Some(admitted) = limits.admit(&listener, peer.ip(), allowed) else {
                     tracing::warn!(
-                        "refused a connection from {peer} by {}: too many connections",
+                        "rejected connection from {peer} on listener {}: too many connections",
                         listener.name
                     );
                     continue;
@@ -107,8 +107,9 @@ async fn accept<S, C>(
                 });
             }
             Err(error) => {
-                // Out of descriptors, most likely: trying again at once would only burn the core.
-                tracing::warn!("accept: {error}");
+                // The usual cause is a lack of file descriptors, so an immediate retry would only
+                // spin.
+                tracing::warn!("cannot accept connection: {error}");
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
         }

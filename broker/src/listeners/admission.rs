@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// Counts of connections.
+/// Tracks open connections against the limits.
 #[derive(Default)]
 pub struct Limits {
     counts: Mutex<Counts>,
@@ -17,20 +17,20 @@ pub struct Limits {
 struct Counts {
     total: usize,
     by_address: HashMap<IpAddr, usize>,
-    /// By its name.
+    /// Keyed by listener name.
     by_listener: HashMap<String, usize>,
 }
 
 impl Limits {
-    /// Counts a connection until the guard is dropped; `None` when there are as many as are
-    /// `allowed`, or as the listener takes.
+    /// Counts a connection until the guard is dropped. Returns `None` if `allowed` or the
+    /// listener's own limit is reached.
     pub fn admit(
         self: &Arc<Self>,
         listener: &Arc<Listener>,
         address: IpAddr,
         allowed: Allowed,
     ) -> Option<Admitted> {
-        // A listener for both families sees IPv4 addresses within IPv6 ones.
+        // A dual-stack listener sees IPv4 addresses as IPv4-mapped IPv6 addresses.
         let address = address.to_canonical();
         let mut counts = self.counts.lock();
         let here = counts.by_address.get(&address).copied().unwrap_or(0);
@@ -106,11 +106,11 @@ mod tests {
         let (few, many) = (listener("FEW", 1), listener("MANY", usize::MAX));
         let admit = |listener| limits.admit(listener, address, allowed);
         let first = admit(&few).expect("first");
-        assert!(admit(&few).is_none(), "one by this listener");
+        assert!(admit(&few).is_none(), "the listener's limit is 1");
         let _second = admit(&many).expect("another listener");
         drop(first);
-        let _third = admit(&few).expect("it has room again");
-        let _fourth = admit(&many).expect("three in all");
+        let _third = admit(&few).expect("a slot was released");
+        let _fourth = admit(&many).expect("three in total");
         assert!(admit(&many).is_none(), "the limit of the broker");
     }
 
@@ -136,12 +136,12 @@ mod tests {
             .expect("another address");
         assert!(
             limits.admit(&by, b, allowed(3, 2)).is_none(),
-            "three in all"
+            "three in total"
         );
         drop(first);
         assert!(
             limits.admit(&by, b, allowed(2, 2)).is_none(),
-            "fewer are allowed"
+            "the limit was lowered"
         );
         assert!(limits.admit(&by, b, allowed(3, 2)).is_some());
         assert_eq!(limits.connections(), 2);

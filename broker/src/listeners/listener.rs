@@ -1,4 +1,4 @@
-//! What the connections of one listener have in common.
+//! The settings shared by all connections of a listener.
 
 use super::login::Gate;
 use super::tls::Tls;
@@ -8,23 +8,24 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidelog_net::Network;
 
-/// A way in for clients.
+/// A named client listener.
 #[derive(Debug)]
 pub struct Listener {
-    /// In capitals. Clients that came in here are told the addresses of the listeners of this name.
+    /// In upper case. Clients of this listener receive the addresses of the listeners with the same
+    /// name.
     pub name: String,
-    /// A connection silent for this long is closed.
+    /// A connection that is idle for this long is closed.
     pub idle_max: Duration,
-    /// Connections at the same time, beside the limits of the whole broker.
+    /// The limit on concurrent connections, in addition to the broker-wide limits.
     pub connections_max: usize,
-    /// Where clients have to log in.
+    /// Set if the listener requires SASL authentication.
     pub login: Option<Arc<Gate>>,
 }
 
-/// A listener that has its port.
+/// A listener with its bound socket.
 pub struct Bound {
     pub listener: Arc<Listener>,
-    /// Where clients have to speak it.
+    /// Set if the listener requires TLS.
     pub tls: Option<Arc<Tls>>,
     pub socket: tidelog_net::Listener,
 }
@@ -46,11 +47,10 @@ impl Listener {
     }
 }
 
-/// Binds all listeners for clients. Returns them with what their clients are to be told, in the
-/// same order.
+/// Binds all client listeners. Returns them with their advertised endpoints, in the same order.
 ///
 /// # Errors
-/// When one of the ports is taken, or the settings make no sense.
+/// Fails if a port is in use or the settings are invalid.
 pub async fn bind(
     network: &Network,
     config: &BrokerConfig,
@@ -74,8 +74,8 @@ pub async fn bind(
         })?;
         if config.is_open(&listener) {
             tracing::warn!(
-                "whoever reaches the listener {name}, {}, may do everything: let only a closed \
-                 network reach it, or have clients log in by SASL_SSL",
+                "listener {name} ({}) gives unauthenticated clients full access: restrict it \
+                 to a trusted network, or require authentication with SASL_SSL",
                 listener.address
             );
         }
@@ -91,14 +91,14 @@ pub async fn bind(
     }
     for name in config.of_kafkas_brokers() {
         tracing::info!(
-            "{name} has no effect: peer.listener does its job, and is {} here",
+            "{name} has no effect: brokers communicate over peer.listener, which is {}",
             config.fixed.peer_listener
         );
     }
     Ok((bound, endpoints))
 }
 
-/// What clients of a listener are told to connect to; `port` is the one that it has got.
+/// Returns a listener's advertised endpoint. `port` is the port that it is bound to.
 fn told(config: &BrokerConfig, listener: &ClientListener, port: Option<u16>) -> Endpoint {
     let mut address = listener.advertised.clone();
     if address.port == 0 {
@@ -106,8 +106,8 @@ fn told(config: &BrokerConfig, listener: &ClientListener, port: Option<u16>) -> 
     }
     if config.misleads_clients(listener) {
         tracing::warn!(
-            "clients are told to connect to {address}, which leads to this broker on its own machine only: set \
-             advertised.listeners to the HOST:PORT that all clients can use"
+            "the advertised address {address} reaches this broker only from its own machine: \
+             set advertised.listeners to a HOST:PORT that all clients can reach"
         );
     }
     Endpoint {

@@ -1,7 +1,7 @@
-//! Listeners with a login: what they ask for, and how far the login of each connection is.
+//! SASL listeners: their settings, and the authentication state of each connection.
 //!
-//! A login may hold for a while only. Until its end the client logs in again on the same connection
-//! (KIP-368), as the same user and by the same mechanism.
+//! A session can have a limited lifetime. Before it expires, the client re-authenticates on the
+//! same connection (KIP-368), as the same user and with the same mechanism.
 
 use crate::config::login::LoginSettings;
 use crate::config::{BrokerConfig, ConfigError};
@@ -13,30 +13,30 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// As in Kafka: a client that logs in again sooner than that means something else.
+/// The minimum interval between re-authentications, as in Kafka.
 const RENEWAL_PAUSE: Duration = Duration::from_secs(1);
-/// [`Login::ends_after_ms`] of a login that holds for good.
+/// [`AuthState::expires_after_ms`] of a session that never expires.
 const NEVER: u64 = u64::MAX;
 
-/// How clients of one listener log in, and how many did.
+/// The SASL settings and authentication counters of one listener.
 #[derive(Debug)]
 pub struct Gate {
     pub listener: String,
     pub settings: LoginSettings,
-    /// Whose tokens are good, where any are.
+    /// Validates OAUTHBEARER tokens, if the listener accepts them.
     pub bearers: Option<Bearers>,
     pub accepted: AtomicU64,
     pub renewed: AtomicU64,
     pub refused: AtomicU64,
-    /// Connections that went on after their login's end.
+    /// Connections that were used after their session had expired.
     pub expired: AtomicU64,
 }
 
 impl Gate {
-    /// By the settings of a listener. Has to be called within tokio.
+    /// Builds the SASL state from a listener's settings. Must be called within a Tokio runtime.
     ///
     /// # Errors
-    /// The first setting that cannot be used.
+    /// Returns the first invalid setting.
     pub fn of(config: &BrokerConfig, listener: &str) -> Result<Gate, ConfigError> {
         let settings = config.login_of(listener)?;
         let takes_tokens = settings.mechanisms.contains(&Mechanism::OAuthBearer);
@@ -52,19 +52,19 @@ impl Gate {
         })
     }
 
-    /// A mechanism that is offered, by its name.
+    /// Finds an enabled mechanism by name.
     pub fn find(&self, mechanism: &str) -> Option<Mechanism> {
         let mut all = self.settings.mechanisms.iter().copied();
         all.find(|offered| offered.name() == mechanism)
     }
 }
 
-/// Of one connection.
+/// The authentication state of one connection.
 #[derive(Debug)]
 pub struct Login {
     began: Instant,
     under_way: Mutex<UnderWay>,
-    /// Stays the same, whoever logs in again.
+    /// Does not change on re-authentication.
     proven: OnceLock<Proven>,
     ends_after_ms: AtomicU64,
     is_refused: AtomicBool,
@@ -74,7 +74,7 @@ pub struct Login {
 #[derive(Debug, Default)]
 struct UnderWay {
     exchange: Option<Exchange>,
-    /// Whether the client's messages come without the headers of requests.
+    /// Whether the client sends raw SASL tokens, without request headers.
     is_bare: bool,
     last: Option<Instant>,
 }
@@ -100,7 +100,7 @@ impl Default for Login {
 }
 
 impl Login {
-    /// Begins an exchange; false where it is not the time for one.
+    /// Begins an exchange. Returns false if none is allowed in the current state.
     pub fn begin(&self, mechanism: Mechanism, is_bare: bool) -> bool {
         let mut under_way = self.under_way.lock();
         let is_renewal = self.proven.get().is_some();
@@ -117,26 +117,26 @@ impl Login {
         true
     }
 
-    /// The exchange that is under way, for the client's next message.
+    /// Takes the exchange in progress, to process the client's next message.
     pub fn take(&self) -> Option<Exchange> {
         self.under_way.lock().exchange.take()
     }
 
-    /// Waits for another message.
+    /// Stores the exchange until the client's next message.
     pub fn go_on(&self, exchange: Exchange) {
         self.under_way.lock().exchange = Some(exchange);
     }
 
-    /// Whether the next message has no header.
+    /// Whether the next message is a raw SASL token without a header.
     pub fn is_bare(&self) -> bool {
         let under_way = self.under_way.lock();
         under_way.is_bare && under_way.exchange.is_some()
     }
 
-    /// Takes note of who has logged in, and returns how long that holds, if not for good.
+    /// Records the authenticated user. Returns the session lifetime, or `None` if it is unlimited.
     ///
     /// # Errors
-    /// When it was somebody else before.
+    /// Fails if the connection was authenticated as another user.
     pub fn prove(
         &self,
         mechanism: Mechanism,
@@ -168,7 +168,8 @@ impl Login {
         Ok(lasts)
     }
 
-    /// Why a login that is proven cannot be renewed by `mechanism`, if so.
+    /// Returns an error message if `mechanism` differs from the one that the connection
+    /// authenticated with.
     pub fn cannot_change_to(&self, mechanism: Mechanism) -> Option<String> {
         let before = self.proven.get()?.mechanism;
         (before != mechanism).then(|| {
@@ -179,24 +180,24 @@ impl Login {
         })
     }
 
-    /// Who has logged in.
+    /// The authenticated principal.
     pub fn principal(&self) -> Option<&Principal> {
         self.proven.get().map(|proven| &proven.principal)
     }
 
-    /// Whether that was by a delegation token.
+    /// Whether the client authenticated with a delegation token.
     pub fn is_by_token(&self) -> bool {
         self.proven.get().is_some_and(|proven| proven.by_token)
     }
 
-    /// Whether it does not hold any more.
+    /// Whether the session has expired.
     pub fn has_ended(&self) -> bool {
-        // Most hold for good, and no clock is read for them.
+        // Most sessions never expire, so avoid reading the clock for them.
         let ends = self.ends_after_ms.load(Ordering::Relaxed);
         ends != NEVER && self.began.elapsed() > Duration::from_millis(ends)
     }
 
-    /// The connection has to be closed, once the client has its answer.
+    /// Marks the connection to be closed after the response is sent.
     pub fn refuse(&self) {
         self.is_refused.store(true, Ordering::Relaxed);
     }
@@ -205,7 +206,7 @@ impl Login {
         self.is_refused.load(Ordering::Relaxed)
     }
 
-    /// The connection has to be closed without an answer, so that the client tries again.
+    /// Marks the connection to be closed without a response, so that the client retries.
     pub fn forget(&self) {
         self.is_outdated.store(true, Ordering::Relaxed);
     }
@@ -215,7 +216,7 @@ impl Login {
     }
 }
 
-/// A principal as it stands in Kafka's message.
+/// Formats a principal as in Kafka's error message.
 fn kafkas(principal: &Principal) -> String {
     principal.as_text().replacen(':', ".", 1)
 }
@@ -261,19 +262,28 @@ mod tests {
         let login = Login::default();
         assert!(login.begin(Mechanism::Plain, false) && login.take().is_some());
         assert!(login.begin(Mechanism::Plain, false));
-        assert!(!login.begin(Mechanism::Plain, false), "one is under way");
+        assert!(
+            !login.begin(Mechanism::Plain, false),
+            "an exchange is in progress"
+        );
         login.take();
         let prove =
             |user, session_max| login.prove(Mechanism::Plain, &proof(user, None), (session_max, 0));
         assert_eq!(prove("ann", None), Ok(None));
-        assert!(!login.begin(Mechanism::Plain, false), "it holds for good");
+        assert!(
+            !login.begin(Mechanism::Plain, false),
+            "the session never expires"
+        );
         let hour = Some(Duration::from_secs(3600));
         assert_eq!(prove("ann", hour), Ok(hour));
         assert!(!login.begin(Mechanism::Plain, false), "too soon");
         login.under_way.lock().last = Instant::now().checked_sub(RENEWAL_PAUSE);
-        assert!(!login.begin(Mechanism::Plain, true), "only with headers");
+        assert!(
+            !login.begin(Mechanism::Plain, true),
+            "raw tokens cannot re-authenticate"
+        );
         assert!(login.begin(Mechanism::Plain, false));
-        let refused = prove("bob", hour).expect_err("somebody else");
+        let refused = prove("bob", hour).expect_err("another user");
         assert!(refused.ends_with("from User.ann: User.bob"), "{refused}");
         assert_eq!(login.cannot_change_to(Mechanism::Plain), None);
         assert!(login.cannot_change_to(Mechanism::ScramSha256).is_some());

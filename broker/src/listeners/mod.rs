@@ -1,8 +1,8 @@
-//! Where clients come in, whatever they speak.
+//! Client listeners, independent of the protocol.
 //!
-//! A broker may have several [`listener`]s, each with a name. What a client is told of brokers'
-//! addresses depends on the one it came in by, which its [`session`] knows. Those with [`tls`]
-//! shake hands first, and where there is a [`login`] clients prove who they are.
+//! A broker can have several named [`listener`]s. The broker addresses advertised to a client
+//! depend on the listener that it connected to, which its [`session`] records. A listener can
+//! require a [`tls`] handshake and SASL [`authentication`].
 
 pub mod accept;
 pub mod admission;

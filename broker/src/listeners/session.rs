@@ -1,4 +1,4 @@
-//! One connection of a client.
+//! The identity of a client connection.
 
 use super::listener::Listener;
 use super::login::Login;
@@ -7,21 +7,21 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
-/// Whose connection it is, and which way it came.
+/// The principal and origin of a client connection.
 #[derive(Debug)]
 pub struct Session {
     pub principal: Principal,
     pub peer: SocketAddr,
-    /// Where it came in.
+    /// The listener that accepted the connection.
     pub listener: Arc<Listener>,
-    /// Name and version of the client's software, once it has told them.
+    /// The name and version of the client software, once the client has sent them.
     pub software: OnceLock<(String, String)>,
-    /// Where the listener wants one.
+    /// Set if the listener requires SASL authentication.
     pub login: Option<Arc<Login>>,
 }
 
 impl Session {
-    /// Somebody who has just connected.
+    /// Creates the session of a new connection.
     pub fn new(principal: Principal, peer: SocketAddr, listener: Arc<Listener>) -> Session {
         Session {
             principal,
@@ -32,7 +32,7 @@ impl Session {
         }
     }
 
-    /// The same connection, once it is known whose it is.
+    /// Returns the same session with the authenticated principal.
     pub fn of(&self, principal: Principal) -> Session {
         Session {
             principal,
@@ -43,17 +43,18 @@ impl Session {
         }
     }
 
-    /// Whether its client has logged in by a delegation token.
+    /// Whether the client authenticated with a delegation token.
     pub fn is_by_token(&self) -> bool {
         self.login.as_ref().is_some_and(|login| login.is_by_token())
     }
 
-    /// Whether its client is to hear nothing more, and to log in anew.
+    /// Whether the connection must be closed without a response, so that the client authenticates
+    /// again.
     pub fn is_outdated(&self) -> bool {
         self.login.as_ref().is_some_and(|login| login.is_outdated())
     }
 
-    /// Whether its client was told that this connection is over.
+    /// Whether authentication has failed and the connection must be closed.
     pub fn is_refused(&self) -> bool {
         self.login.as_ref().is_some_and(|login| login.is_refused())
     }
@@ -62,6 +63,6 @@ impl Session {
 impl fmt::Display for Session {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (principal, peer) = (&self.principal, self.peer);
-        write!(f, "{principal} from {peer} by {}", self.listener.name)
+        write!(f, "{principal} from {peer} on {}", self.listener.name)
     }
 }

@@ -1,9 +1,8 @@
-//! Listeners with TLS, and the ports for other brokers and for HTTP: handshakes, and new
-//! certificates while the broker runs.
+//! TLS for client listeners and for the peer and HTTP ports: handshakes and certificate reloading.
 //!
-//! The files are read every few seconds, because nothing else notices every way in which people and
-//! programs replace them. What has changed counts once it has stayed the same for two looks: a file
-//! that is being written is not half a certificate.
+//! The files are polled every few seconds, because only polling notices every way in which they can
+//! be replaced. A change applies once two consecutive checks read the same contents, so that a
+//! partly written file is never loaded.
 
 mod reload;
 mod stores;
@@ -28,38 +27,38 @@ use tidelog_net::tls::{Acceptor, Client, Connector, Load, Refused};
 use tidelog_replication::{PeerKeys, PeerTls};
 use tokio::sync::watch;
 
-/// A client that has not shaken hands by then is slow on purpose, or gone.
+/// A client that has not completed the handshake by then is stalling or gone.
 const HANDSHAKE_LIMIT: Duration = Duration::from_secs(10);
-/// New files count after two of these, and at most one more.
+/// New files take effect after two or three intervals.
 const LOOK_EVERY: Duration = Duration::from_secs(3);
 const SECONDS_A_DAY: i64 = 86_400;
-/// Operators hear of a certificate that expires so soon.
+/// The broker warns about a certificate that expires within this many days.
 const WARN_DAYS: i64 = 14;
 
-/// The TLS of one listener, or of another port, which has the name of its setting.
+/// The TLS state of a listener, or of another port, which is named after its setting.
 pub struct Tls {
     pub listener: String,
     settings: TlsSettings,
     acceptor: ArcSwap<Acceptor>,
-    /// Gets what this broker shows others, where that is what the port is for.
+    /// Publishes this broker's keys for peer connections. Set only for the peer port.
     peers: Option<watch::Sender<Arc<PeerKeys>>>,
     reloader: Mutex<Reloader>,
     expiry: Mutex<Expiry>,
-    /// New files that could not be used.
+    /// The number of reloads that failed.
     pub failed_reloads: AtomicU64,
-    /// Clients with which there was no handshake.
+    /// The number of failed handshakes.
     pub refused: Arc<AtomicU64>,
 }
 
-/// What operators were told of a certificate that expires.
+/// Tracks the warnings about an expiring certificate.
 #[derive(Default)]
 struct Expiry {
-    /// How many days were left then; `None`: there was nothing to tell.
+    /// The days left at the last warning. `None` if no warning was due.
     told_days: Option<i64>,
 }
 
 impl Expiry {
-    /// How many days are left, where that has to be told: soon before the end, once a day.
+    /// Returns the days left if a warning is due: once a day, shortly before expiry.
     fn news(&mut self, expires_at: i64, now: i64) -> Option<i64> {
         let days = (expires_at - now).div_euclid(SECONDS_A_DAY);
         let days = (days < WARN_DAYS).then_some(days);
@@ -68,7 +67,7 @@ impl Expiry {
     }
 }
 
-/// Why a listener with TLS cannot start.
+/// Why a TLS listener cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     #[error(transparent)]
@@ -78,27 +77,27 @@ pub enum TlsError {
 }
 
 impl Tls {
-    /// Reads what the settings name.
+    /// Loads the stores named in a listener's settings.
     ///
     /// # Errors
-    /// The first setting that cannot be used.
+    /// Returns the first invalid setting.
     pub fn of(config: &BrokerConfig, listener: &str) -> Result<Tls, TlsError> {
         Tls::for_clients(listener, config.tls_of(listener)?)
     }
 
-    /// As [`Tls::of`], of the port for HTTP.
+    /// As [`Tls::of`], for the HTTP port.
     ///
     /// # Errors
-    /// The first setting that cannot be used.
+    /// Returns the first invalid setting.
     pub fn of_http(config: &BrokerConfig) -> Result<Tls, TlsError> {
         Tls::for_clients(HTTP, config.tls_of_http()?)
     }
 
-    /// As [`Tls::of`], of the port for other brokers, with what speaks to them; `None` where that
-    /// is plain text.
+    /// As [`Tls::of`], for the peer port. Also returns the TLS configuration for the peer
+    /// transport. `None` if peers use plaintext.
     ///
     /// # Errors
-    /// The first setting that cannot be used.
+    /// Returns the first invalid setting.
     pub fn of_peers(config: &BrokerConfig) -> Result<Option<(Tls, PeerTls)>, TlsError> {
         let mode = config.peer_tls();
         if mode == Mode::Off {
@@ -148,12 +147,12 @@ impl Tls {
         tls
     }
 
-    /// When the certificate that clients are shown expires, in seconds since 1970.
+    /// When the server certificate expires, in seconds since the Unix epoch.
     pub fn expires_at(&self) -> i64 {
         self.acceptor.load().expires_at
     }
 
-    /// Shakes hands; `None` when that fails, which is logged.
+    /// Performs the handshake. Logs a failure and returns `None`.
     pub async fn open(&self, stream: Stream, peer: SocketAddr) -> Option<(Stream, Principal)> {
         let acceptor = self.acceptor.load_full();
         let handshake = in_background(async move { acceptor.accept(stream).await });
@@ -161,16 +160,19 @@ impl Tls {
         let refused = match shaken {
             Ok(Ok(Client { stream, name, .. })) => {
                 let principal = self.principal(name);
-                tracing::debug!("{principal} has connected from {peer} by {}", self.listener);
+                tracing::debug!(
+                    "{principal} connected from {peer} on listener {}",
+                    self.listener
+                );
                 return Some((stream, principal));
             }
             Ok(Err(Refused::Silent)) => return None,
             Ok(Err(refused)) => refused.to_string(),
-            Err(_) => format!("no handshake within {HANDSHAKE_LIMIT:?}"),
+            Err(_) => format!("no TLS handshake within {HANDSHAKE_LIMIT:?}"),
         };
         self.refused.fetch_add(1, Ordering::Relaxed);
         tracing::warn!(
-            "refused a connection from {peer} by {}: {refused}",
+            "rejected connection from {peer} on listener {}: {refused}",
             self.listener
         );
         None
@@ -178,12 +180,12 @@ impl Tls {
 
     fn principal(&self, name: Option<String>) -> Principal {
         let rules = self.settings.clients.as_ref().map(|clients| &clients.rules);
-        // A certificate whose name no rule fits has been refused.
+        // The handshake has already rejected certificates that match no principal mapping rule.
         let user = rules.zip(name).and_then(|(rules, name)| rules.user(&name));
         user.map_or_else(Principal::anonymous, |user| Principal::named(&user))
     }
 
-    /// Reads the files again, and takes what is new and usable.
+    /// Reads the files again and applies them if they are new and valid.
     fn look(&self, now: i64) {
         let mut reloader = self.reloader.lock();
         let Some(new) = reloader.check(now).transpose() else {
@@ -191,7 +193,7 @@ impl Tls {
         };
         match new.and_then(|stores| self.renewed(stores)) {
             Ok(acceptor) => {
-                tracing::info!("listener {} has new certificates", self.listener);
+                tracing::info!("listener {} reloaded its certificates", self.listener);
                 self.acceptor.store(Arc::new(acceptor));
             }
             Err(unusable) => {
@@ -209,7 +211,7 @@ impl Tls {
         match self.expiry.lock().news(self.expires_at(), now()) {
             None => {}
             Some(days) if days < 0 => tracing::error!(
-                "the certificate of listener {listener} has expired: its clients will refuse it"
+                "the certificate of listener {listener} has expired: clients will reject it"
             ),
             Some(days) => {
                 tracing::warn!("the certificate of listener {listener} expires in {days} days");
@@ -217,7 +219,7 @@ impl Tls {
         }
     }
 
-    /// What new files make; other brokers are shown it from now on.
+    /// Builds the acceptor from reloaded stores. For the peer port, also publishes the new keys.
     fn renewed(&self, stores: &Stores) -> Result<Acceptor, Unusable> {
         let Some(peers) = &self.peers else {
             return acceptor(&self.settings, stores);
@@ -229,7 +231,7 @@ impl Tls {
     }
 }
 
-/// Follows the files of all listeners until `stop`.
+/// Watches the files of all listeners until `stop` is set.
 pub async fn follow_files(all: Vec<Arc<Tls>>, mut stop: watch::Receiver<bool>) {
     if all.is_empty() {
         return;
@@ -246,12 +248,12 @@ pub async fn follow_files(all: Vec<Arc<Tls>>, mut stop: watch::Receiver<bool>) {
         };
         let looks = tokio::task::spawn_blocking(move || all.iter().for_each(look));
         if looks.await.is_err() {
-            tracing::error!("looking for new certificates has panicked");
+            tracing::error!("the certificate reload task panicked");
         }
     }
 }
 
-/// Seconds since 1970.
+/// Seconds since the Unix epoch.
 fn now() -> i64 {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     now.map_or(0, |now| now.as_secs() as i64)

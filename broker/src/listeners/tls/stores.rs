@@ -13,7 +13,7 @@ pub struct Files {
     truststore: Option<Result<Vec<u8>, String>>,
 }
 
-/// A setting, and what is wrong with what it names.
+/// A setting, and why the store or value that it names is invalid.
 #[derive(Debug, thiserror::Error)]
 #[error("{setting}{place}: {reason}")]
 pub struct Unusable {
@@ -79,7 +79,7 @@ pub fn no_suite(reason: String) -> Unusable {
     Unusable {
         setting: "ssl.cipher.suites".to_owned(),
         place: String::new(),
-        reason: format!("{reason}: they have to go with ssl.enabled.protocols"),
+        reason: format!("{reason}: the cipher suites must match ssl.enabled.protocols"),
     }
 }
 
