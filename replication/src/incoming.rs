@@ -1,4 +1,4 @@
-//! What peers' messages lead to here.
+//! Handles messages from peers.
 
 use crate::events::Event;
 use crate::group::Group;
@@ -44,7 +44,7 @@ impl Handler for Incoming {
             Body::Leaders(news) => {
                 shared.leaders.received(from, &news);
                 if news.whole {
-                    // It may have been restarted, and lead nothing any more.
+                    // The peer may have restarted and lost all its leaderships.
                     shared.unsettle();
                 }
             }
@@ -66,7 +66,7 @@ impl Handler for Incoming {
             },
             of_group => match shared.group(GroupId(group)) {
                 Some(group) => for_group(&shared, &group, from, of_group, to),
-                None => to.refuse(&format!("group {group} is not open here")),
+                None => to.refuse(&format!("Raft group {group} is not open on this broker")),
             },
         }
     }
@@ -107,7 +107,7 @@ impl Handler for Incoming {
         shared.unsettle();
         tokio::spawn(async move {
             for group in shared.groups() {
-                // One that has just been elected hears of it in its turn.
+                // A replica that has just been elected receives this event after its election.
                 if group.is_leader() || group.leader().0.is_none() {
                     group.have(move |raft, hands| raft.connected(hands.now, peer, hands));
                 }
@@ -124,7 +124,7 @@ impl Handler for Incoming {
     }
 }
 
-/// What comes for a group reaches it in the order in which it came.
+/// Delivers messages to a group in order of arrival.
 fn for_group(
     shared: &Arc<NodeShared>,
     group: &Arc<Group>,
@@ -137,10 +137,13 @@ fn for_group(
         Body::Barrier(_) => return barrier(group, to),
         _ => {}
     }
-    // A vote may be the first to ask a replica that has just become a voter.
+    // A vote request may be the first message to a replica that has just become a voter.
     let admitted = group.guard.admits(&body) || group.may_vote() && group.guard.admits(&body);
     if !admitted {
-        return to.refuse(&format!("group {} takes no part here yet", group.id.0));
+        return to.refuse(&format!(
+            "the replica of Raft group {} is not ready to take part yet",
+            group.id.0
+        ));
     }
     match body {
         Body::Append(append) => match append_from_wire(append) {
@@ -150,7 +153,7 @@ fn for_group(
         Body::Vote(vote) => group.post(Event::Vote(ballot_from_wire(&vote), to)),
         Body::Snapshot(snapshot) => match offer_from_wire(snapshot) {
             Some(offer) => group.post(Event::Offer(Box::new((from, offer)), to)),
-            None => to.refuse("a copy of nothing"),
+            None => to.refuse("snapshot has no last log id"),
         },
         Body::TransferLeader(transfer) => {
             let hand_over = hand_over_from_wire(&transfer);
@@ -163,13 +166,15 @@ fn for_group(
     }
 }
 
-/// Reports this replica's state to one that has no state of its own. A leader discards what that
-/// replica has acknowledged before.
+/// Reports this replica's state to a replica that has none. A leader also discards that replica's
+/// earlier acknowledgements.
 fn rebuild_state(group: &Arc<Group>, from: BrokerId, request: wire::RebuildState, to: ReplyTo) {
     let phase = group.guard.phase();
     if phase.is_lost() && !request.accepts_lost {
         let id = group.id.0;
-        return to.refuse(&format!("group {id} is being rebuilt here too"));
+        return to.refuse(&format!(
+            "the replica of Raft group {id} on this broker is also being rebuilt"
+        ));
     }
     group.have(move |raft, hands| {
         raft.forget_follower(hands.now, from, hands);
@@ -182,24 +187,25 @@ fn rebuild_state(group: &Arc<Group>, from: BrokerId, request: wire::RebuildState
     });
 }
 
-/// A leader proves that it leads, and names the end of its log.
+/// Confirms leadership with a majority and responds with the last log index.
 fn barrier(group: &Arc<Group>, to: ReplyTo) {
     let group = group.clone();
     to.send_later(async move {
         match group.barrier(PROOF_LIMIT).await {
             Some(index) => Body::BarrierReply(wire::BarrierReply { index }),
             None => Body::Refused(wire::Refused {
-                reason: "this replica does not lead, or cannot prove it".to_owned(),
+                reason: "this replica is not the leader, or cannot confirm its leadership"
+                    .to_owned(),
                 ..Default::default()
             }),
         }
     });
 }
 
-/// A metadata command from a broker that does not lead the metadata group.
+/// Handles a metadata command forwarded by a broker that does not lead the metadata group.
 fn metadata_proposal(shared: &Arc<NodeShared>, propose: wire::Propose, to: ReplyTo) {
     let Some(group) = shared.group(crate::node::METADATA_GROUP) else {
-        return to.refuse("the metadata group is not open here");
+        return to.refuse("the metadata group is not open on this broker");
     };
     if !group.is_leader() {
         return to.send(Body::ProposeReply(wire::ProposeReply::default()));
@@ -228,13 +234,13 @@ fn metadata_proposal(shared: &Arc<NodeShared>, propose: wire::Propose, to: Reply
     });
 }
 
-/// Committed batches for a replica that lacks them.
+/// Serves committed batches to a replica that is missing them.
 fn read_log(shared: &Arc<NodeShared>, group: GroupId, read: wire::ReadLog, to: ReplyTo) {
-    /// What one answer holds at most, whatever was asked for.
+    /// Maximum size of one response, regardless of the requested size.
     const READ_BYTES_MAX: u32 = 4 * 1024 * 1024;
     let Some(partition) = shared.partition(group) else {
         return to.send(Body::ReadLogReply(wire::ReadLogReply {
-            error: format!("group {} is not open here", group.0),
+            error: format!("Raft group {} is not open on this broker", group.0),
             ..Default::default()
         }));
     };
@@ -250,7 +256,7 @@ fn read_log(shared: &Arc<NodeShared>, group: GroupId, read: wire::ReadLog, to: R
                     return Ok(wire::ReadLogReply::default());
                 }
                 let batches = log.read(read.from_offset, end, max_bytes, true)?;
-                // Asked for after the read: it may say too much, never too little.
+                // Sampled after the read, so `gone_below` may be too high but never too low.
                 Ok(wire::ReadLogReply {
                     batches: batches.slices.concat().into(),
                     sparse: batches.sparse,

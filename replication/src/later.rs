@@ -1,7 +1,7 @@
-//! What groups have to do a while later, without a timer for each.
+//! Delayed actions for Raft groups, without one timer per group.
 //!
-//! There are few delays. What waits for the same one is due in the order in which it came, so
-//! that a queue and one sleeping task do for thousands of groups.
+//! There are only a few distinct delays. Timers with the same delay expire in the order in which
+//! they were set, so one queue and one sleeping task per delay serve thousands of groups.
 
 use crate::group::Group;
 use crate::ids::BrokerId;
@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep_until};
 
-/// How long a group can wait.
+/// The available delays.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Delay {
     Short,
@@ -32,11 +32,11 @@ impl Delay {
     }
 }
 
-/// What is due then.
+/// The action to take when a timer expires.
 pub enum Due {
-    /// Followers have to be told what is committed.
+    /// Send the commit index to followers.
     Commits,
-    /// A replica that has refused is asked again.
+    /// Retry a follower that rejected a request.
     AskAgain(BrokerId),
 }
 
@@ -60,7 +60,7 @@ impl Later {
         }
     }
 
-    /// Tells groups what is due, until `stop`.
+    /// Spawns the tasks that deliver expired timers to their groups, until `stop`.
     pub fn start(self: &Arc<Self>, stop: &watch::Receiver<bool>) {
         for delay in Delay::ALL {
             let (later, mut stop) = (self.clone(), stop.clone());
@@ -76,7 +76,7 @@ impl Later {
 
 impl Line {
     async fn run(&self, delay: Delay) {
-        // What is due soon after is done as well: one wake-up for many groups.
+        // Coalesce timers that expire close together: one wake-up for many groups.
         let together = delay.time() / 10;
         loop {
             let first = self.waiting.lock().front().map(|(at, ..)| *at);

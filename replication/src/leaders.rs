@@ -1,5 +1,5 @@
-//! Who leads which group, in the whole cluster: leaders tell all brokers of themselves, and of
-//! their in-sync replicas.
+//! The cluster-wide leader table. Each leader announces itself and its in-sync replicas to all
+//! brokers.
 
 use crate::ids::BrokerId;
 use crate::in_sync::CheckQueue;
@@ -13,15 +13,15 @@ use tidelog_proto::peer::{self as wire, message::Body};
 use tidelog_storage::ids::GroupId;
 use tokio::sync::watch;
 
-/// The epochs in which one peer says it leads.
+/// The groups that one peer claims to lead, with their epochs.
 type Claimed = HashMap<GroupId, i32>;
 
-/// The newest leader that is known of a group.
+/// The newest known leader of a group.
 struct Known {
     info: LeaderInfo,
-    /// It has said since that it leads no more, as one does that was started again.
+    /// The leader has since reported that it no longer leads, as happens after a restart.
     has_left: bool,
-    /// As that leader has last reported them.
+    /// As last reported by that leader.
     in_sync: Option<Arc<[BrokerId]>>,
 }
 
@@ -30,10 +30,10 @@ pub struct LeaderTable {
     broker: BrokerId,
     transport: Weak<Transport>,
     leaders: RwLock<HashMap<GroupId, Known>>,
-    /// What each peer says it leads, and in which epoch, since it last connected.
+    /// The leaderships that each peer has claimed since it last connected.
     claims: RwLock<HashMap<BrokerId, Claimed>>,
     changes: AtomicU64,
-    /// Counts up at every change, so that tasks can wait for one.
+    /// Incremented on every change, so that tasks can wait for one.
     version: watch::Sender<u64>,
     /// Partitions whose in-sync replicas may differ from what was reported.
     pub in_sync_checks: CheckQueue,
@@ -52,8 +52,9 @@ impl LeaderTable {
         })
     }
 
-    /// None that is known to have left. A client that is told of it after another broker has told of
-    /// its successor goes back to it, and librdkafka may then stay there for good.
+    /// The leader of `group`, unless it is known to have stepped down. A client that is given a
+    /// stale leader after another broker has named the successor goes back to the stale one, and
+    /// librdkafka may then stay there permanently.
     pub fn get(&self, group: GroupId) -> Option<LeaderInfo> {
         let leaders = self.leaders.read();
         let known = leaders.get(&group)?;
@@ -78,7 +79,7 @@ impl LeaderTable {
             return;
         }
         let peers = self.peers();
-        // Held until they are sent, so that they do not overtake a newer whole list.
+        // Hold the lock until the changes are sent, so that they cannot overtake a newer full list.
         let mut leaders = self.leaders.write();
         let mut news = wire::Leaders::default();
         for (group, leader, in_sync) in changes {
@@ -97,24 +98,25 @@ impl LeaderTable {
         transport.map_or_else(Vec::new, |transport| transport.peers())
     }
 
-    /// Whether `peer` has sent the whole list of the groups that it leads.
+    /// Whether `peer` has sent the full list of the groups that it leads.
     pub fn has_list_of(&self, peer: BrokerId) -> bool {
         self.claims.read().contains_key(&peer)
     }
 
-    /// A local replica was opened, and has this leader on its disk.
+    /// Records the leader that a newly opened local replica found on disk.
     pub fn remembered(&self, group: GroupId, leader: LeaderInfo) {
-        // Held, so that what the leader says meanwhile finds it in the table.
+        // Hold the lock, so that a concurrent update from that leader finds the entry in the table.
         let claims = self.claims.read();
         if may_lead(claims.get(&leader.leader), group, leader.epoch) {
             self.learn(group, leader, None);
         }
     }
 
-    /// A local replica saw its leader change. When it is this broker, the others are told.
+    /// Records a leader change seen by a local replica. If this broker is the new leader, announces
+    /// that to all peers.
     pub fn observed(&self, group: GroupId, leader: Option<LeaderInfo>) {
         let Some(leader) = leader else {
-            // Somebody may have to be elected.
+            // An election may be needed.
             self.version.send_modify(|v| *v += 1);
             return;
         };
@@ -136,8 +138,8 @@ impl LeaderTable {
         }
     }
 
-    /// The replica of this broker leads no more, and does not follow either: the others are told
-    /// what this broker still leads, and elect another.
+    /// Records that the local replica neither leads nor follows any more. Peers receive this
+    /// broker's remaining leaderships and elect a new leader.
     pub fn resigned(&self, group: GroupId) {
         {
             let mut leaders = self.leaders.write();
@@ -155,21 +157,21 @@ impl LeaderTable {
         }
     }
 
-    /// Whether `peer` still is the leader it was in `epoch`. A leader that was restarted follows,
-    /// and while nobody knows that, nobody stands for election: it may have lost entries that were
-    /// only on its way to its disk, and then cannot win one itself. True until the peer has spoken.
+    /// Whether `peer` still holds the leadership of `epoch`; true until it has sent its list. A
+    /// restarted leader is a follower, but no replica campaigns until that is known, and the old
+    /// leader cannot win itself if it lost entries that were not yet durable.
     pub fn still_leads(&self, peer: BrokerId, group: GroupId, epoch: i32) -> bool {
         may_lead(self.claims.read().get(&peer), group, epoch)
     }
 
-    /// News from a peer.
+    /// Applies a leader update from a peer.
     pub fn received(&self, from: BrokerId, news: &wire::Leaders) {
         {
             let mut claims = self.claims.write();
             if news.whole {
                 claims.insert(from, HashMap::with_capacity(news.leaders.len()));
             }
-            // Before the whole list nothing is known of what else it leads.
+            // The peer's other leaderships are unknown until its full list arrives.
             if let Some(claimed) = claims.get_mut(&from) {
                 let own = news.leaders.iter().filter(|l| l.leader == from.0);
                 claimed.extend(own.map(|l| (GroupId(l.group), l.epoch)));
@@ -191,7 +193,7 @@ impl LeaderTable {
         }
     }
 
-    /// `peer` leads no more than it has `claimed`.
+    /// Marks `peer` as having stepped down in every group that it has not `claimed`.
     fn note_left(&self, peer: BrokerId, claimed: &Claimed) {
         for (group, known) in self.leaders.write().iter_mut() {
             if known.info.leader == peer {
@@ -201,11 +203,12 @@ impl LeaderTable {
         self.version.send_modify(|v| *v += 1);
     }
 
-    /// Returns whether the leader is news.
+    /// Returns whether the leader is new to the table.
     fn learn(&self, group: GroupId, leader: LeaderInfo, in_sync: Option<Arc<[BrokerId]>>) -> bool {
         let mut leaders = self.leaders.write();
-        // One leader an epoch: an equal or older epoch is no news. But a replica may hear of a new
-        // leader before that one's list comes, which was made before it led.
+        // An epoch has one leader, so an equal or older epoch is not new. The exception: a replica
+        // may hear of a new leader before an older list from that leader arrives and marks it as
+        // stepped down.
         let is_news = |known: &Known| {
             known.info.epoch < leader.epoch || known.has_left && known.info == leader
         };
@@ -234,9 +237,10 @@ impl LeaderTable {
         }
     }
 
-    /// Tells `peer` all that this broker leads.
+    /// Sends `peer` the full list of the groups that this broker leads.
     pub fn tell_own(&self, peer: &Peer) {
-        // Held until it is sent, or it might undo the news of what is gained meanwhile.
+        // Hold the lock until the list is sent, or it could undo the announcement of a newly gained
+        // leadership.
         let leaders = self.leaders.read();
         let own = leaders.iter().filter(|(_, k)| k.info.leader == self.broker);
         let own = wire::Leaders {
@@ -246,18 +250,18 @@ impl LeaderTable {
         peer.send(0, Body::Leaders(own));
     }
 
-    /// Leaderships this broker has gained.
+    /// Number of leaderships that this broker has gained.
     pub fn changes(&self) -> u64 {
         self.changes.load(Ordering::Relaxed)
     }
 
-    /// Changes whenever any leader does.
+    /// A receiver that is notified whenever any leader changes.
     pub fn watch(&self) -> watch::Receiver<u64> {
         self.version.subscribe()
     }
 }
 
-/// `claimed` is none until the peer has spoken.
+/// `claimed` is `None` until the peer has sent its list.
 fn may_lead(claimed: Option<&Claimed>, group: GroupId, epoch: i32) -> bool {
     claimed.is_none_or(|claimed| claimed.get(&group).is_some_and(|e| *e >= epoch))
 }
@@ -330,7 +334,7 @@ mod tests {
         assert_eq!(table.get(GROUP), Some(LED));
         hear(&table, LED.leader, None, true);
         assert_eq!(table.get(GROUP), None);
-        // Nor does one of before count then.
+        // The leader of an older epoch is not used either.
         let before = LeaderInfo {
             leader: BrokerId(3),
             epoch: 4,

@@ -1,8 +1,8 @@
-//! Whether a majority still follows a leader, and how it asks them.
+//! The leader lease, and how a leader confirms that a majority still follows it.
 //!
-//! A leader whose group was quiet for a while has to ask its followers before it answers for what it
-//! knows: another one may have been elected. To write it need not ask, as what the others do not take
-//! is never committed.
+//! After its group has been idle, a leader must check with its followers before it serves reads,
+//! because another leader may have been elected. Writes need no check: an entry that the followers
+//! reject is never committed.
 
 use crate::group::Group;
 use crate::raft::LEASE;
@@ -11,33 +11,33 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
-/// How long a leader counts on a follower's answer. Followers vote for nobody for longer than that,
-/// also after a start ([`Guard::promised_until`]), so there is no other leader yet. A hand-over ends
-/// it: from then on nothing proves that this replica still leads.
+/// How long a leader relies on a follower's response. Followers refuse to vote for longer than
+/// that, also after a restart ([`Guard::promised_until`]), so no other leader can exist yet.
+/// Starting a leader transfer ends the lease.
 ///
 /// [`Guard::promised_until`]: crate::rebuild::Guard::promised_until
 pub const COUNTED_ON: Duration = Duration::from_millis(250);
 const _: () = assert!(COUNTED_ON.as_millis() < LEASE.as_millis());
-/// After this the followers of a leader that waits for their answers are asked again; after twice
-/// as long the next time, and so on: a question could be lost.
+/// Initial delay before a leader resends a heartbeat, which may have been lost. Doubles with each
+/// retry.
 const ASK_AGAIN: Duration = Duration::from_millis(100);
 const ASK_AGAIN_MAX: Duration = Duration::from_secs(1);
-/// How long a leader waits for an answer of a majority, though it may be dead.
+/// How long a leader waits for responses when a majority of brokers appears to be dead.
 const ANSWER_LIMIT: Duration = Duration::from_millis(400);
-/// How long it waits while the brokers of a majority are alive: they are busy, or this one is.
+/// How long a leader waits while a majority of brokers is alive, which means that they or this
+/// broker are overloaded.
 pub const PROOF_LIMIT: Duration = Duration::from_secs(10);
 
 impl Group {
-    /// Whether the brokers of a majority seem to be alive.
+    /// Whether the brokers of a majority appear to be alive.
     pub(crate) fn has_living_majority(&self) -> bool {
         let is_alive = |broker| self.context.transport.is_alive(broker);
         self.look(|raft| raft.members().majority(is_alive))
     }
 
-    /// Proves that a majority follows this leader, which may have been idle for long. A machine
-    /// without a moment to spare answers late: while the brokers of a majority are alive, only
-    /// another leader, or the end of the caller's patience, is an answer, too. An answer from before
-    /// counts when it is no older than `counts`.
+    /// Confirms that a majority follows this leader, which may have been idle for a long time.
+    /// Overloaded brokers respond late, so while a majority is alive this fails only on a leader
+    /// change or after `max_wait`. An earlier response counts if it is younger than `max_age`.
     async fn prove_majority(self: &Arc<Self>, patience: Duration, counts: Duration) -> bool {
         let began = Instant::now();
         let is_proven = || {
@@ -76,12 +76,12 @@ impl Group {
         false
     }
 
-    /// Whether this replica leads in `epoch`, as a majority has confirmed a moment ago.
+    /// Whether this replica leads in `epoch`, as recently confirmed by a majority.
     pub async fn confirm_leader(self: &Arc<Self>, epoch: i32) -> bool {
         self.confirm_leader_within(epoch, PROOF_LIMIT).await
     }
 
-    /// As [`Group::confirm_leader`], waiting for the followers no longer than `limit`.
+    /// Like [`Group::confirm_leader`], but waits for the followers for at most `limit`.
     pub(crate) async fn confirm_leader_within(
         self: &Arc<Self>,
         epoch: i32,
@@ -91,8 +91,8 @@ impl Group {
             && self.leader() == (Some(self.context.broker), epoch)
     }
 
-    /// On a leader: the end of a log that has everything that anybody was told is committed. All
-    /// followers hear of what is committed on the way.
+    /// On a leader, returns a log index that covers every entry reported as committed. As a side
+    /// effect, all followers learn the commit index.
     pub async fn barrier(self: &Arc<Self>, patience: Duration) -> Option<u64> {
         let proven = self.prove_majority(patience, Duration::ZERO).await;
         proven.then(|| self.last_index())

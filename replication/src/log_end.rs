@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout};
 const RENEW_AFTER: Duration = Duration::from_millis(125);
 /// How long a fetch waits for broker leases before it asks the followers of each partition.
 const RENEWAL_WAIT: Duration = Duration::from_millis(50);
-/// How long it waits for those followers. Records of other partitions wait with it.
+/// How long a fetch waits for those followers. This also delays its records from other partitions.
 const CONFIRMATION_WAIT: Duration = Duration::from_secs(1);
 const CHECK_LIMIT: Duration = Duration::from_secs(2);
 

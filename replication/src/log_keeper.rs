@@ -1,4 +1,4 @@
-//! Keeps memory small: purges Raft log entries that are applied, and unmaps segments nobody reads.
+//! Bounds memory use: purges applied Raft log entries and unmaps segments that are not being read.
 
 use crate::group::Group;
 use crate::node::{NodeShared, checkpoint_durably};
@@ -12,33 +12,33 @@ use tokio::sync::{Notify, watch};
 use tokio::task::{JoinHandle, consume_budget};
 use tokio::time::Instant;
 
-/// Entry bytes all groups of a broker keep for followers that are a little behind: this,
+/// Minimum broker-wide budget for entries kept for slightly lagging followers.
 const TARGET_BYTES: u64 = 24 * 1024 * 1024;
-/// or this for each group that has any,
+/// Budget per group that holds entries, if the sum exceeds the minimum.
 const TARGET_GROUP_BYTES: u64 = 64 * 1024;
-/// but no more than this. A purge costs a group as much as some batches do, whatever it frees:
-/// thousands of groups that share too little would do nothing else.
+/// Maximum broker-wide budget. A purge costs as much as a few batches, however little it frees, so
+/// thousands of groups sharing too small a budget would do nothing but purge.
 const TARGET_BYTES_MAX: u64 = 96 * 1024 * 1024;
-/// For a living follower that lags behind, a group keeps up to this much before it has to catch up
-/// from the partition log.
+/// A group keeps up to this many bytes for a live but lagging follower. Beyond that, the follower
+/// catches up from the partition log.
 const LAGGARD_BYTES: usize = 16 * 1024 * 1024;
-/// Pause between looks while groups hold more than [`TARGET_BYTES`],
+/// Interval between scans while groups hold more than [`TARGET_BYTES`].
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
-/// and while they do not: a broker at rest should wake up seldom.
+/// Interval between scans otherwise, so that an idle broker rarely wakes up.
 const IDLE_LOOK_INTERVAL: Duration = Duration::from_secs(1);
-/// A group that did not change for this long keeps nothing.
+/// A group that has been unchanged for this long keeps no entries.
 const IDLE: Duration = Duration::from_secs(5);
 
-/// A mapped window of a segment is given back after one to two of these without a read,
+/// A mapped segment window is unmapped after one to two of these intervals without a read.
 const UNMAP_INTERVAL: Duration = Duration::from_secs(5);
-/// and the later the more replicas there are than this: most of them have none.
+/// The unmap interval is extended once per this many replicas, since most of them have no mapping.
 const REPLICAS_A_LOOK: usize = 2_000;
 
 /// Bytes of the Raft log entries that all groups of a broker hold in memory.
 #[derive(Default)]
 pub struct LogBytes {
     held: AtomicU64,
-    /// Woken when they become more than [`TARGET_BYTES`].
+    /// Notified when the total exceeds [`TARGET_BYTES`].
     much: Notify,
 }
 
@@ -63,11 +63,11 @@ impl LogBytes {
 /// Purges and unmaps until `stop`.
 pub async fn keep_small(shared: Arc<NodeShared>, mut stop: watch::Receiver<bool>) {
     let mut seen: HashMap<GroupId, (u64, Instant)> = HashMap::new();
-    // As of the last look.
+    // As of the last scan.
     let mut target = TARGET_BYTES;
     let mut idle_look = Instant::now();
     let mut unmapped = Instant::now();
-    // It waits for the disk, and purging must not.
+    // Runs as a separate task because it waits for the disk, and purging must not.
     let mut tidying: Option<JoinHandle<()>> = None;
     loop {
         let pause = if shared.log_bytes.get() > TARGET_BYTES {
@@ -127,8 +127,8 @@ pub async fn keep_small(shared: Arc<NodeShared>, mut stop: watch::Receiver<bool>
     }
 }
 
-/// Has the files go that partitions have given up while the journal needed them, which it does
-/// until a checkpoint.
+/// Removes the files that partitions have deleted but that the journal references until the next
+/// checkpoint.
 async fn tidy(shared: Arc<NodeShared>) {
     for partition in shared.partitions() {
         let group = partition.group.clone();
@@ -148,22 +148,22 @@ async fn tidy_group(shared: &NodeShared, group: Arc<Group>) {
         if let Machine::Partition(log) = &group.machine.machine
             && let Err(error) = log.tidy()
         {
-            tracing::warn!("cannot remove segments that are not needed any more: {error}");
+            tracing::warn!("cannot remove obsolete segments: {error}");
         }
     };
     let _ = shared.transport.host.disk_work(work).await;
 }
 
-/// What `groups` with entries in memory keep together.
+/// The total budget when `groups` groups hold entries in memory.
 fn target_bytes(groups: usize) -> u64 {
     let shared = TARGET_GROUP_BYTES.saturating_mul(groups as u64);
     shared.clamp(TARGET_BYTES, TARGET_BYTES_MAX)
 }
 
-/// Has the group forget what it has applied, if it holds more than `keep_bytes`.
+/// Purges the group's applied entries if it holds more than `keep_bytes`.
 fn purge(group: &Group, applied: u64, keep_bytes: usize) {
     if group.log.holds_applied(keep_bytes, applied) {
-        // One that lags behind gets the entries from memory while that is bounded.
+        // Serve a lagging follower from memory, up to a limit.
         let keep_unsent = !group.log.holds_applied(LAGGARD_BYTES, applied);
         group.purge(keep_unsent);
     }

@@ -1,11 +1,11 @@
 //! One group's Raft log: entries in memory, made durable by the shared journal.
 //!
-//! The journal is only read at start-up. Entries stay here until the log keeper has them purged, once
-//! they are applied; a follower that needs older ones catches up from the partition log instead.
+//! The journal is read only at startup. Entries stay in memory until they are applied and purged; a
+//! follower that needs older entries catches up from the partition log instead.
 //!
-//! Where much of a partition waits for the disk, its batches are written to the segment at once,
-//! and the journal gets references only (`GroupLog::write_ahead`): half the bytes for the disk to
-//! write.
+//! When a partition has many bytes waiting for the disk, its batches are written speculatively to
+//! the segment and the journal stores only references (`GroupLog::write_speculatively`), which
+//! halves the bytes written.
 
 use crate::log_keeper::LogBytes;
 use crate::raft::Terms;
@@ -24,7 +24,7 @@ use tidelog_storage::journal::{
 };
 use tidelog_storage::log::{AheadBatch, PartitionLog, Pending};
 
-/// Most entry bytes one message to a follower carries.
+/// Maximum entry bytes in one message to a follower.
 pub const MESSAGE_BYTES_MAX: usize = 1024 * 1024;
 
 #[derive(Default)]
@@ -36,43 +36,45 @@ struct Entries {
     /// Stored with the vote; see `rebuild/join.rs`.
     floor: Option<LogId>,
     bytes: usize,
-    /// While a checkpoint runs, entries above this index must stay, whatever is purged.
+    /// While a checkpoint runs, entries above this index must be kept even if they are purged.
     pinned_after: Option<u64>,
-    /// Entries at the front of `queue` that are purged but that a checkpoint still needs.
+    /// A purge that is deferred because a checkpoint still needs the entries.
     purge_wanted: Option<LogId>,
-    /// Index up to which entries are applied, or a little less.
+    /// Index of the last applied entry; may lag slightly.
     applied: u64,
     /// Set when the group is removed: nothing is journaled any more.
     closed: bool,
-    /// Where the batches are that were written ahead and are not applied yet, by index.
+    /// Locations of the batches that were written speculatively and are not yet applied, ordered by
+    /// index.
     references: VecDeque<EntryReference>,
 }
 
 /// Entries whose batches were written to a segment.
 struct Referred {
-    /// To be synced before the journal refers to it.
+    /// Must be synced before the journal references it.
     file: Arc<dyn Elsewhere>,
-    /// Of each entry, where its batch is, if it was written.
+    /// The location of each entry's batch, if it was written.
     references: Vec<Option<EntryReference>>,
 }
 
-/// When a broker writes batches ahead.
+/// When a broker writes batches speculatively.
 #[derive(Debug, Default)]
 pub struct WriteAhead {
-    /// Whether all brokers that may be started here know references.
+    /// Whether every broker version that may be started on this data supports references.
     pub allowed: AtomicBool,
-    /// Least bytes of a partition that wait for the disk; 0 for never.
+    /// Minimum bytes of a partition that must be waiting for the disk; 0 disables speculative
+    /// writes.
     pub bytes_min: usize,
 }
 
-/// Shared by the group, what applies its entries, and the checkpointer.
+/// Shared by the group, its state machine and the checkpointer.
 pub struct GroupLog {
     group: GroupId,
     journal: Journal,
     entries: Mutex<Entries>,
     /// Bytes held by all groups' logs of this broker.
     total_bytes: Arc<LogBytes>,
-    /// What a partition's batches are applied to.
+    /// The partition log that batches are applied to.
     partition: Option<Arc<PartitionLog>>,
     write_ahead: Arc<WriteAhead>,
     /// Bytes of batches that are not durable yet.
@@ -80,17 +82,17 @@ pub struct GroupLog {
 }
 
 impl Entries {
-    /// The last entry, though it may be purged.
+    /// Id of the last entry, even if it is purged.
     fn last_log_id(&self) -> Option<LogId> {
         self.queue.back().map(|e| e.log_id).or(self.purged)
     }
 
-    /// The journal's form of `vote`.
+    /// Encodes `vote` for the journal.
     fn vote_record(&self, vote: &Vote) -> Bytes {
         with_floor(vote_to_bytes(vote), self.floor)
     }
 
-    /// What the journal gets of an entry that it may have already.
+    /// The journal record for an entry: a reference if its batch is already in a segment.
     fn record_of(&self, group: GroupId, entry: &RaftEntry) -> Record {
         let index = entry.log_id.index;
         let reference = self.references.binary_search_by_key(&index, |r| r.index);
@@ -109,8 +111,8 @@ impl Entries {
 }
 
 impl GroupLog {
-    /// A group's log as the journal gave it back, or an empty one. Batches of a `partition` may be
-    /// written ahead.
+    /// Restores a group's log from the journal, or creates an empty one. With a `partition`,
+    /// batches may be written speculatively.
     pub fn new(
         group: GroupId,
         journal: Journal,
@@ -148,7 +150,7 @@ impl GroupLog {
         self.entries.lock().bytes
     }
 
-    /// Tells up to which index entries are applied.
+    /// Records the index of the last applied entry.
     pub fn note_applied(&self, index: u64) {
         let mut entries = self.entries.lock();
         entries.applied = index;
@@ -164,10 +166,11 @@ impl GroupLog {
         self.entries.lock().pinned_after = Some(applied.unwrap_or(0));
     }
 
-    /// Journals the group's whole state: votes, `state` as of `applied`, and the entries after it.
-    /// Under the log's lock, so that the journal's order is the order of changes. False when
-    /// entries after `applied` are gone, as a snapshot has been installed meanwhile: take the
-    /// state again. It is not written before something else is, or [`GroupLog::sync`].
+    /// Journals the group's full state: the vote, `state` as of `applied`, and the later entries.
+    /// Holds the log's lock, so that the journal order matches the order of changes. Returns false
+    /// if a snapshot has meanwhile replaced the entries after `applied`; the caller must then
+    /// capture the state again. The checkpoint is written with the next journal write, or by
+    /// [`GroupLog::sync`].
     pub fn checkpoint(&self, applied: Option<LogId>, state: Bytes) -> bool {
         let mut entries = self.entries.lock();
         entries.pinned_after = None;
@@ -212,8 +215,8 @@ impl GroupLog {
         true
     }
 
-    /// Blocks until everything journaled so far is durable; false when the journal was closed
-    /// before.
+    /// Blocks until everything journaled so far is durable. Returns false if the journal was closed
+    /// first.
     #[must_use]
     pub fn sync(&self) -> bool {
         self.journal.sync_barrier()
@@ -224,7 +227,7 @@ impl GroupLog {
         self.entries.lock().closed
     }
 
-    /// Journals that the group is gone.
+    /// Journals the removal of the group.
     pub fn remove(&self) {
         let mut entries = self.entries.lock();
         entries.closed = true;
@@ -235,12 +238,13 @@ impl GroupLog {
             .submit(vec![Record::Remove { group: self.group }], None);
     }
 
-    /// The last entry, though it may be purged, and need not be synced yet.
+    /// Id of the last entry, even if it is purged or not yet synced.
     pub fn last_log_id(&self) -> Option<LogId> {
         self.entries.lock().last_log_id()
     }
 
-    /// Whether it holds more than `bytes` of entries, one of them not above `applied`.
+    /// Whether the log holds more than `bytes` of entries, including at least one at or below
+    /// `applied`.
     pub fn holds_applied(&self, bytes: usize, applied: u64) -> bool {
         let entries = self.entries.lock();
         let first = entries.queue.front();
@@ -250,7 +254,8 @@ impl GroupLog {
     fn drop_through(&self, entries: &mut Entries, upto: LogId) {
         let mut limit = upto.index;
         let last = entries.queue.back().map_or(0, |e| e.log_id.index);
-        // Beyond the last entry a snapshot has replaced the log: what is left of it has no use.
+        // A purge beyond the last entry means that a snapshot has replaced the log, so the pin is
+        // ignored.
         if let Some(pinned) = entries.pinned_after
             && limit > pinned
             && limit <= last
@@ -275,8 +280,8 @@ impl GroupLog {
         }
     }
 
-    /// Writes the batches of `new` entries to the partition's segment, where much of it waits for
-    /// the disk.
+    /// Writes the batches of the `new` entries to the partition's segment, if enough bytes are
+    /// waiting for the disk.
     fn write_ahead(&self, new: &[RaftEntry], new_bytes: usize) -> Option<Referred> {
         let partition = self.partition.as_ref()?;
         let bytes_min = self.write_ahead.bytes_min;
@@ -300,7 +305,7 @@ impl GroupLog {
                 index: entry.log_id.index,
                 leader_epoch: leader_epoch(entry.log_id.term),
                 bytes: batch_of(entry)?.clone(),
-                // What else there is to others than the batch would be lost.
+                // Other commands carry more than the batch, which a reference would lose.
                 write: matches!(entry.payload, Payload::Normal(Command::Produce(_))),
             })
         });
@@ -328,8 +333,8 @@ impl GroupLog {
         })
     }
 
-    /// The entries from `start` on and before `end`, as many as have `bytes_max` and at least one;
-    /// `None` where the first of them is gone, or the group is.
+    /// The entries in `start..end`, up to `bytes_max` but at least one. `None` if the first is
+    /// purged or the group is removed.
     pub fn read(&self, start: u64, end: u64, bytes_max: usize) -> Option<Vec<RaftEntry>> {
         let entries = self.entries.lock();
         let first = entries.queue.front().map(|e| e.log_id.index);
@@ -433,13 +438,13 @@ impl GroupLog {
             partition.truncate_ahead(after);
         }
         self.total_bytes.sub(freed);
-        // Order alone makes this durable in time: whatever is appended next lies behind it.
+        // Journal order is enough for durability: any later append is written after this record.
         let group = self.group;
         self.journal
             .submit(vec![Record::Truncate { group, after }], None);
     }
 
-    /// Forgets the entries up to `upto`, which are applied.
+    /// Drops the entries up to `upto`, which must be applied.
     pub fn purge(&self, upto: LogId) {
         let mut entries = self.entries.lock();
         if entries.purged.is_none_or(|p| p < upto) {
@@ -448,14 +453,15 @@ impl GroupLog {
         self.drop_through(&mut entries, upto);
     }
 
-    /// Gives back memory that was needed before.
+    /// Releases unused capacity.
     pub fn shrink(&self) {
         let mut entries = self.entries.lock();
         entries.queue.shrink_to_fit();
         entries.references.shrink_to_fit();
     }
 
-    /// What was found in the journal: the vote, the entries' terms, and the members that they name.
+    /// The state recovered from the journal: the vote, the entries' terms, and the configurations
+    /// in them.
     pub fn found(&self) -> (Option<Vote>, Terms, Vec<GroupMembership>) {
         let entries = self.entries.lock();
         let terms = Terms::new(entries.purged, entries.queue.iter().map(|e| e.log_id));
@@ -516,7 +522,7 @@ mod tests {
 
     #[test]
     fn entries_are_read_until_they_are_purged() {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a temp dir");
         let (opened, _) = journal(dir.path());
         let log = log_of(&opened, None);
         log.append((0..6).map(entry).collect(), Box::new(|| {}));
@@ -534,10 +540,11 @@ mod tests {
         opened.close();
     }
 
-    /// A crash while a copy is made in place of the log must find what was acknowledged before.
+    /// After a crash during snapshot installation, previously acknowledged entries must still be
+    /// there.
     #[test]
     fn entries_are_journaled_until_a_copy_replaces_them() {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a temp dir");
         let (opened, _) = journal(dir.path());
         let log = log_of(&opened, None);
         log.append((0..6).map(entry).collect(), Box::new(|| {}));
@@ -555,7 +562,7 @@ mod tests {
         log.note_applied(20);
         assert!(log.checkpoint(Some(log_id(1, 20)), bytes::Bytes::from_static(b"new")));
         log.purge(log_id(1, 20));
-        // A state of before does not fit any more.
+        // A state from before the snapshot is rejected.
         assert!(!log.checkpoint(Some(log_id(1, 3)), bytes::Bytes::from_static(b"old")));
         assert!(log.sync());
         opened.close();

@@ -1,10 +1,10 @@
-//! Moves a group's replicas to other brokers, one safe step after another.
+//! Moves a group's replicas to other brokers in safe steps.
 //!
-//! A replica that comes begins as a learner: it copies the log, and counts for nothing. Once all
-//! that come have caught up, joint consensus makes them voters, and those that go leave (Raft,
-//! Ongaro's dissertation, chapter 4). So a partition never has fewer replicas in sync than before.
-//! The leader takes the steps; a new leader goes on where the last one was, because the log says
-//! how far it came.
+//! A new replica starts as a learner: it copies the log but counts in no majority. Once all new
+//! replicas have caught up, joint consensus makes them voters and removes the old ones (Ongaro's
+//! Raft dissertation, chapter 4), so a partition never has fewer in-sync replicas than before. The
+//! leader drives the steps. A new leader resumes where the previous one stopped, because the log
+//! records the progress.
 
 use crate::balance;
 use crate::boxed;
@@ -18,16 +18,16 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidelog_storage::ids::GroupId;
 
-/// How long a step may take until a majority has it; it is taken up again where it stopped.
+/// Timeout for committing one step. A step that times out is resumed later.
 const STEP_LIMIT: Duration = Duration::from_secs(5);
 
-/// Who takes part in a group, as the newest membership in this replica's log says.
+/// The members of a group, according to the newest configuration in this replica's log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Members {
     /// One set of voters, or two while the configuration is joint.
     pub configs: Vec<BTreeSet<BrokerId>>,
     pub learners: BTreeSet<BrokerId>,
-    /// A majority has this membership.
+    /// Whether this configuration is committed.
     pub committed: bool,
 }
 
@@ -41,43 +41,44 @@ impl Members {
     }
 }
 
-/// What comes next on the way to other members.
+/// The next step of a membership change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
     AddLearners(BTreeSet<BrokerId>),
-    /// Joint consensus, or its second half.
+    /// Enter or leave joint consensus.
     ChangeVoters(BTreeSet<BrokerId>),
-    /// The leader is among those that go.
+    /// The leader is being removed and must transfer leadership first.
     HandOver(BrokerId),
     RemoveLearners(BTreeSet<BrokerId>),
-    /// Replicas that come have not caught up, or what was last done is not committed.
+    /// New replicas have not caught up, or the previous step is not committed.
     Wait,
     Done,
 }
 
-/// Who is to take part in a group: voters in preference order, and learners beside them.
+/// The target configuration of a group: voters in preference order, and learners.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Wanted {
     pub voters: Vec<BrokerId>,
     pub learners: BTreeSet<BrokerId>,
 }
 
-/// What can be counted on a replica for.
+/// How far a replica can be relied on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Standing {
-    /// Its broker is not there, or about to stop.
+    /// Its broker is unreachable or shutting down.
     Away,
-    /// It lacks what the newest membership is in: it does not know whether it is a voter, and votes
-    /// for nobody if it was none before.
+    /// The replica lacks the newest configuration entry. It does not know whether it is a voter,
+    /// and will not vote if it was not one before.
     Uninformed,
     Informed,
     CaughtUp,
 }
 
-/// Decides, on the leader `me`.
+/// Chooses the next step on the leader `me`.
 ///
-/// What the next voters cannot decide without somebody who is away would stop the partition, and so
-/// could the death of another voter where one does not know yet that it is one.
+/// Waits if the next voters have no majority without an unavailable replica, since that would stall
+/// the partition. Also waits for a replica that does not yet know that it is a voter, since the
+/// failure of another voter could then stall it too.
 pub fn next_step(
     wanted: &Wanted,
     members: &Members,
@@ -95,14 +96,14 @@ pub fn next_step(
         }
     };
     let [voters] = &members.configs[..] else {
-        // The second half of a change that a leader began, whichever it was.
+        // Finish a joint configuration, whichever leader started it.
         let Some(newer) = members.configs.last() else {
             return Step::Wait;
         };
         if newer.contains(&me) {
             return change_voters(newer.clone());
         }
-        // The leader may have died between the halves, and one that goes have been elected.
+        // The previous leader may have died in the joint phase, and an outgoing voter been elected.
         let heir = newer.iter().copied().find(|b| is_ready(*b));
         return heir.map_or(Step::Wait, Step::HandOver);
     };
@@ -119,7 +120,7 @@ pub fn next_step(
         if target.iter().any(|b| !voters.contains(b) && !is_ready(*b)) {
             return Step::Wait;
         }
-        // A leader that goes stays a voter until it has handed over.
+        // An outgoing leader remains a voter until it has transferred leadership.
         let mut next = target;
         if voters.contains(&me) {
             next.insert(me);
@@ -145,7 +146,7 @@ pub fn next_step(
 }
 
 impl Group {
-    /// Who takes part, as far as this replica's log tells.
+    /// The members according to this replica's log.
     pub fn members(&self) -> Members {
         self.look(|raft| Members {
             configs: raft.members().configs.clone(),
@@ -154,12 +155,12 @@ impl Group {
         })
     }
 
-    /// The index of the newest membership in this replica's log.
+    /// Index of the newest configuration entry in this replica's log.
     fn named_in(&self) -> Option<u64> {
         self.look(|raft| raft.membership().log_id.map(|id| id.index))
     }
 
-    /// Whether this replica counts in elections and majorities, as far as its log tells.
+    /// Whether `broker` is a voter according to this replica's log.
     pub fn is_voter(&self, broker: BrokerId) -> bool {
         self.look(|raft| raft.members().is_voter(broker))
     }
@@ -179,26 +180,35 @@ impl Group {
         };
         let changed = async {
             let mut changed = self.change(change.clone()).await;
-            // The new voters have agreed to count together with the old ones, and now count alone.
+            // The joint configuration is committed; switch to the new voters alone.
             if changed && self.look(|raft| raft.members().configs.len() > 1) {
                 changed = self.change(change).await;
             }
             changed
         };
         match tokio::time::timeout(STEP_LIMIT, changed).await {
-            Ok(true) => tracing::info!(group = self.id.0, "members: {step:?}"),
-            Ok(false) => tracing::debug!(group = self.id.0, "{step:?}: not now"),
-            Err(_) => tracing::debug!(group = self.id.0, "{step:?}: no majority in time"),
+            Ok(true) => tracing::info!(group = self.id.0, "membership changed: {step:?}"),
+            Ok(false) => tracing::debug!(
+                group = self.id.0,
+                "membership change {step:?} is not possible yet"
+            ),
+            Err(_) => tracing::debug!(
+                group = self.id.0,
+                "membership change {step:?} was not committed in time"
+            ),
         }
     }
 
-    /// Writes the next members; true once they are committed.
+    /// Proposes the next configuration. Returns true once it is committed.
     async fn change(self: &Arc<Self>, change: Change) -> bool {
         let (proposer, written) = Proposer::new(None);
         self.have(
             move |raft, hands| match raft.change_members(hands.now, &change, hands) {
                 Ok(entry) => hands.group.proposers.wait_for(entry, vec![proposer]),
-                Err(refused) => tracing::debug!(group = hands.group.id.0, "{change:?}: {refused}"),
+                Err(refused) => tracing::debug!(
+                    group = hands.group.id.0,
+                    "membership change {change:?} rejected: {refused}"
+                ),
             },
         );
         matches!(written.await, Ok(Ok(_)))
@@ -206,8 +216,8 @@ impl Group {
 }
 
 impl Node {
-    /// Takes the next step to move a group that this broker leads to `wanted`; true when it is
-    /// there. Call it again, here or on the next leader, until it is.
+    /// Takes the next step in moving a group led by this broker to `desired`. Returns true once the
+    /// move is complete. Call it repeatedly, here or on the next leader, until then.
     #[boxed]
     pub async fn move_replicas(&self, group: GroupId, wanted: &Wanted) -> bool {
         let shared = self.shared();
@@ -221,8 +231,8 @@ impl Node {
         if !group.is_ready_leader() || transfer.is_some_and(|(of, _)| of == epoch) {
             return false;
         }
-        // Rounds of catching up (dissertation, 4.2.1): who had the end of the log that there was at
-        // the last look needs no longer for the rest.
+        // Catch-up rounds (dissertation, 4.2.1): a replica that has reached the log end of the
+        // previous check needs less than one round for the rest.
         let round = group.begin_round();
         let named = group.named_in();
         let standing = |broker: BrokerId| {
@@ -248,13 +258,13 @@ impl Node {
         false
     }
 
-    /// Who takes part in a group, when this broker has a replica of it.
+    /// The members of a group, if this broker has a replica of it.
     pub fn members(&self, group: GroupId) -> Option<Members> {
         self.shared().group(group).map(|group| group.members())
     }
 
-    /// Whether exactly `brokers` vote, and nobody learns, in a group of which this broker has a
-    /// replica.
+    /// Whether a group's voters are exactly `brokers` and it has no learners. True if this broker
+    /// has no replica of it.
     pub fn consists_of(&self, group: GroupId, brokers: &[BrokerId]) -> bool {
         let Some(group) = self.shared().group(group) else {
             return true;
@@ -270,20 +280,20 @@ impl Node {
         })
     }
 
-    /// The replicas of a group, in preference order, as this broker was last told.
+    /// The replicas of a group in preference order, as last set from the metadata.
     pub fn replicas(&self, group: GroupId) -> Vec<BrokerId> {
         let group = self.shared().group(group);
         group.map_or_else(Vec::new, |group| group.replicas().to_vec())
     }
 
-    /// Tells a replica of this broker which replicas the metadata name now.
+    /// Passes the current replica list from the metadata to the local replica.
     pub fn set_replicas(&self, group: GroupId, replicas: &[BrokerId]) {
         if let Some(group) = self.shared().group(group) {
             group.set_replicas(replicas);
         }
     }
 
-    /// Entries of the group's log that each of its members has not yet acknowledged, on its leader.
+    /// On the leader, the number of log entries that each member has not yet acknowledged.
     pub fn lag(&self, group: GroupId) -> Option<BTreeMap<BrokerId, u64>> {
         let group = self.shared().group(group)?;
         let last = group.last_index();
@@ -331,7 +341,7 @@ mod tests {
         }
     }
 
-    /// Found by the simulation of brokers, seed 2115.
+    /// Found by the broker simulation, seed 2115.
     #[test]
     fn voters_change_only_when_the_next_ones_know_and_can_decide() {
         let me = BrokerId(2);
@@ -353,11 +363,11 @@ mod tests {
         assert_eq!(next_step(&two, &three, me, uninformed), Step::Wait);
         let behind = but_for(3, Standing::Informed);
         assert_eq!(next_step(&two, &three, me, behind), to(&[2, 3]));
-        // One of three away stops nobody.
+        // One unavailable voter out of three does not block the change.
         let four = members(&[1, 2, 3, 4], &[]);
         let three = wanted(&[2, 3, 4], &[]);
         assert_eq!(next_step(&three, &four, me, away), to(&[2, 3, 4]));
-        // The second half of a change, too, waits for a newcomer that lives.
+        // Leaving joint consensus also waits for a live new voter.
         let joint = Members {
             configs: vec![set(&[1, 2, 4]), set(&[2, 3, 4])],
             learners: set(&[]),
@@ -387,7 +397,7 @@ mod tests {
             committed: false,
         };
         assert_eq!(step(&joint, false), Step::ChangeVoters(set(&[1, 2, 3, 4])));
-        // A leader that the second half would leave outside hands over first.
+        // A leader that is not in the new configuration transfers leadership first.
         let halfway = Members {
             configs: vec![set(&[1, 2, 3, 4]), set(&[2, 3, 4])],
             ..joint
@@ -399,7 +409,7 @@ mod tests {
         let on_the_heir = next_step(&to, &all, BrokerId(4), of(true));
         assert_eq!(on_the_heir, Step::ChangeVoters(set(&[2, 3, 4])));
         assert_eq!(step(&members(&[2, 3, 4], &[]), true), Step::Done);
-        // Cancelled before it voted.
+        // The move is cancelled before the learner becomes a voter.
         let back = next_step(
             &wanted(&[1, 2, 3], &[]),
             &members(&[1, 2, 3], &[4]),
@@ -431,7 +441,8 @@ mod tests {
     }
 
     proptest! {
-        /// Whoever leads in between, the group gets there, and the leader is always a voter.
+        /// Regardless of leader changes, the group reaches its target, and the leader is always a
+        /// voter.
         #[test]
         fn every_move_ends(
             from in proptest::collection::btree_set(1..7_i32, 1..5),
@@ -450,7 +461,7 @@ mod tests {
                 let step = next_step(&wanted, &members, leader, of(true));
                 if step == Step::Done { done = true; break; }
                 apply(&mut members, &step, &mut leader);
-                prop_assert!(members.is_voter(leader), "{step:?} left {leader:?} outside");
+                prop_assert!(members.is_voter(leader), "{step:?} removed leader {leader:?} from the voters");
                 if round < 8 {
                     // The leader dies and another voter takes over.
                     let voters: Vec<BrokerId> = members.configs.iter().flatten().copied().collect();

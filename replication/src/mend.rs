@@ -1,4 +1,4 @@
-//! Replaces damaged records by another replica's.
+//! Repairs corrupt records with data from another replica.
 
 use crate::boxed;
 use crate::catch_up::{RangeCopy, blocking, read_range};
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use tidelog_storage::error::StorageError;
 use tidelog_storage::log::{ForeignBatches, Stretch};
 
-/// Replaces the damaged stretch at `offset` of a partition by what another replica has there.
+/// Replaces the corrupt range at `offset` of a partition with another replica's copy.
 #[boxed]
 pub async fn mend(partition: &Arc<Partition>, offset: i64) {
     let (group, log) = (partition.spec.group, partition.log.clone());
@@ -30,20 +30,22 @@ pub async fn mend(partition: &Arc<Partition>, offset: i64) {
         match mended.await {
             Ok(()) => {
                 tracing::warn!(
-                    "{name}: damaged records at offset {offset} replaced by broker {other}'s"
+                    "{name}: corrupt records at offset {offset} repaired from broker {other}"
                 );
                 return;
             }
-            Err(error) => tracing::warn!("{name}: damaged records from broker {other}: {error}"),
+            Err(error) => {
+                tracing::warn!("{name}: cannot repair corrupt records from broker {other}: {error}")
+            }
         }
     }
     tracing::error!(
-        "{name}: the records at offset {offset} are damaged on this disk, and no other replica could \
-         give them; it is tried again when they are read again"
+        "{name}: the records at offset {offset} are corrupt on this disk and no other replica \
+         could provide them; the repair is retried on the next read"
     );
 }
 
-/// In place where both replicas have the same bytes, else by writing the segment anew.
+/// Repairs in place if both replicas store identical bytes; otherwise rewrites the segment.
 async fn replace(
     partition: &Arc<Partition>,
     offset: i64,
@@ -53,7 +55,7 @@ async fn replace(
     let log = partition.log.clone();
     let host = partition.transport.host.clone();
     if !copy.sparse && !stretch.sparse {
-        // The last answer may hold more than the stretch, up to where its last offset lies.
+        // The last response may extend beyond the corrupt range, up to the range's last offset.
         copy.batches.truncate(stretch.bytes);
         return blocking(&host, move || log.mend(&stretch, &copy.batches)).await;
     }

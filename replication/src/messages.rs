@@ -1,4 +1,4 @@
-//! Wire forms of what replicas of a group ask and answer each other.
+//! Converts Raft requests and responses to and from their wire format.
 
 use crate::ids::BrokerId;
 use crate::raft::{Answer, Append, Ask, Ballot};
@@ -6,20 +6,20 @@ use crate::state_machine::Manifest;
 use crate::types::*;
 use tidelog_proto::peer::{self as wire, append_reply::Outcome, message::Body};
 
-/// What a leader has sent in place of its log.
+/// A snapshot that a leader sends in place of purged entries.
 pub struct Offer {
     pub vote: Vote,
     pub manifest: Manifest,
 }
 
-/// The leader wants `to` to take over.
+/// A request from the leader that `to` take over.
 pub struct HandOver {
     pub from: Vote,
     pub to: BrokerId,
     pub last: Option<LogId>,
 }
 
-/// The message, and the bytes of batches that it carries.
+/// Returns the message and the number of batch bytes in it.
 pub fn ask_to_wire(ask: Ask) -> (Body, usize) {
     match ask {
         Ask::Append { append, .. } => append_to_wire(append),
@@ -107,7 +107,7 @@ pub fn offer_to_wire(offer: Offer) -> Body {
     })
 }
 
-/// `None` when it names no entry.
+/// `None` if the snapshot has no last log id.
 pub fn offer_from_wire(snapshot: wire::SnapshotRequest) -> Option<Offer> {
     Some(Offer {
         vote: vote_from_proto(&snapshot.vote.unwrap_or_default()),
@@ -119,7 +119,7 @@ pub fn offer_from_wire(snapshot: wire::SnapshotRequest) -> Option<Offer> {
     })
 }
 
-/// `is_read`: consumers read from this replica.
+/// `has_readers` reports whether consumers fetch from this replica.
 pub fn answer_to_wire(answer: Answer, is_read: bool) -> Body {
     let appended = |outcome: Outcome, matching: Option<LogId>, vote: Option<Vote>| {
         Body::AppendReply(wire::AppendReply {
@@ -152,7 +152,7 @@ pub fn answer_to_wire(answer: Answer, is_read: bool) -> Body {
     }
 }
 
-/// What a replica has answered, and whether consumers read from it, if it says so.
+/// Decodes a replica's response, and whether consumers fetch from it if the response says so.
 pub fn answer_from_wire(body: &Body) -> (Answer, Option<bool>) {
     let vote = |vote: &Option<wire::Vote>| vote_from_proto(&vote.unwrap_or_default());
     match body {
@@ -163,7 +163,7 @@ pub fn answer_from_wire(body: &Body) -> (Answer, Option<bool>) {
                     Answer::Conflict(reply.matching.as_ref().map(log_id_from_proto))
                 }
                 Outcome::HigherVote => Answer::Outvoted(vote(&reply.vote)),
-                Outcome::Partial => Answer::Refused("it took a part"),
+                Outcome::Partial => Answer::Refused("entries were only partially appended"),
             };
             (answer, Some(reply.read))
         }
@@ -176,6 +176,9 @@ pub fn answer_from_wire(body: &Body) -> (Answer, Option<bool>) {
             (answer, None)
         }
         Body::SnapshotReply(reply) => (Answer::Copied(vote(&reply.vote)), None),
-        _ => (Answer::Refused("it takes nothing now"), None),
+        _ => (
+            Answer::Refused("the replica is not accepting requests"),
+            None,
+        ),
     }
 }

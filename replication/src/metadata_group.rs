@@ -1,5 +1,5 @@
-//! The metadata group (group 0): opened by every broker, formed by the first of `seed.brokers`, and
-//! proposed to from everywhere.
+//! The metadata group (group 0). Every broker opens it and can propose to it; the first of
+//! `seed.brokers` bootstraps it.
 
 use crate::boxed;
 use crate::error::{ProposeError, ReplicationError};
@@ -21,15 +21,15 @@ use tidelog_proto::peer::{self as wire, message::Body};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
-/// Most voters of the metadata group.
+/// Maximum number of voters in the metadata group.
 const METADATA_VOTERS_MAX: usize = 5;
 const RETRY_PAUSE: Duration = Duration::from_millis(30);
 const FORWARD_LIMIT: Duration = Duration::from_secs(5);
 
 impl Node {
-    /// Proposes a metadata command on whichever broker leads the metadata group, and waits until it
-    /// is applied *here*, so that a read after it sees it. Retries while a leader is being elected,
-    /// at most `propose_timeout_ms`. A command of a later version than the first is `versioned`.
+    /// Proposes a metadata command on the leader of the metadata group, and waits until it is
+    /// applied *locally*, so that subsequent reads see it. Retries during elections for at most
+    /// `propose_timeout_ms`. Set `versioned` for a command newer than the first metadata version.
     ///
     /// # Errors
     /// After [`ProposeError::NotLeader`] the command is not in the log and never will be. After any
@@ -50,7 +50,7 @@ impl Node {
                     return Ok(reply);
                 }
                 Err(ProposeError::NotLeader { .. }) if Instant::now() < deadline => {
-                    // Another leader is often there before the pause has passed.
+                    // A new leader is often elected before the backoff ends.
                     let other = async {
                         while self.metadata_leader() == asked && leaders.changed().await.is_ok() {}
                     };
@@ -90,7 +90,7 @@ impl Node {
                         Ok((reply.index, reply.reply))
                     }
                     Ok(Body::ProposeReply(_)) => Err(ProposeError::NotLeader { leader: None }),
-                    // Commands are not idempotent: only one that was never sent may be sent again.
+                    // Commands are not idempotent: retry only if the request was never sent.
                     Err(crate::transport::RequestError::Disconnected(_)) => {
                         Err(ProposeError::NotLeader { leader: None })
                     }
@@ -101,7 +101,7 @@ impl Node {
         }
     }
 
-    /// `index` was committed after this process began.
+    /// Waits until `index`, which was committed after this process started, is applied locally.
     async fn wait_for_metadata(&self, index: u64, deadline: Instant) -> Result<(), ProposeError> {
         let machine = &self.metadata_group().machine;
         while machine.applied_index() < index {
@@ -118,12 +118,11 @@ impl Node {
         Ok(())
     }
 
-    /// Waits until everything is applied here that was committed in the metadata group when this
-    /// was called.
+    /// Waits until everything that was committed in the metadata group at the time of the call is
+    /// applied locally.
     ///
     /// # Errors
-    /// Without a leader that proves by a majority that it leads, or when it takes longer than
-    /// `limit`.
+    /// Fails if no leader can confirm its majority, or after `limit`.
     #[boxed]
     pub async fn catch_up_with_metadata(&self, limit: Duration) -> Result<(), ProposeError> {
         let deadline = Instant::now() + limit;
@@ -148,9 +147,9 @@ impl Node {
 
     /// Leader of the metadata group: Kafka's *controller*.
     pub fn metadata_leader(&self) -> Option<BrokerId> {
-        // A broker that is about to join has been told who leads before it is a member. One that
-        // belongs to a cluster is not to find its way into it by what it is told at
-        // addresses of another.
+        // A joining broker learns the leader from peers before it is a member. A broker that
+        // already belongs to a cluster must not rely on that, because its peer addresses may point
+        // at another cluster.
         let told = || {
             let leader = self.shared().leaders.get(METADATA_GROUP)?.leader;
             let joins = self.shared().transport.belongs_to_none();
@@ -160,10 +159,10 @@ impl Node {
         leader.filter(|l| self.shared().transport.is_alive(*l))
     }
 
-    /// Whether the metadata applied here include all that was committed before this process began,
-    /// and before the present leader of the metadata group took office. After a restart they
-    /// are those of the last checkpoint at first, also where the leader is still the same: they
-    /// may name topics that are gone, and replicas that were removed here.
+    /// Whether the local metadata includes everything committed before this process started and
+    /// before the current controller was elected. After a restart the metadata is initially that of
+    /// the last checkpoint, even under the same controller, and may list deleted topics and removed
+    /// replicas.
     pub fn metadata_is_current(&self) -> bool {
         let (leader, epoch) = self.metadata_group().leader();
         self.metadata_seen.load(Ordering::Acquire)
@@ -195,7 +194,7 @@ pub fn open_metadata(
     if voters.is_empty() {
         voters.push(config.broker);
     }
-    // A broker that is not in the list joins a cluster that is there.
+    // A broker that is not in the list joins an existing cluster.
     let founders = if voters.contains(&config.broker) {
         voters.clone()
     } else {
@@ -208,7 +207,7 @@ pub fn open_metadata(
     start_group(shared, context, METADATA_GROUP, recovered, machine, members)
 }
 
-/// The broker with the lowest id founds the cluster, once every first broker is up and agrees on
+/// The broker with the lowest id bootstraps the cluster, once all seed brokers are up and agree on
 /// the list.
 pub async fn form_cluster(
     shared: Arc<NodeShared>,
@@ -236,7 +235,7 @@ pub async fn form_cluster(
             return;
         }
         if shared.transport.cluster_exists() {
-            // This broker's data folder is new: it gets what it lacks from the others.
+            // This broker's data directory is new; it catches up from the others.
             return;
         }
         if missing.is_empty() {

@@ -1,7 +1,7 @@
-//! The leader's rule for which followers are in sync.
+//! The leader's policy for which followers are in sync.
 //!
-//! As in Kafka, lag is measured in time, so that it depends neither on the size of entries nor on the
-//! rate of writes: the leader notes where its log ends, and how long a follower takes to get there.
+//! As in Kafka, lag is measured in time, so that it depends on neither the size of entries nor the
+//! write rate: the leader records its log end and measures how long a follower takes to reach it.
 //! Joining the set requires less lag than staying in it, so that a busy follower does not flap.
 
 use crate::ids::BrokerId;
@@ -20,14 +20,14 @@ pub struct FollowerProgress {
     /// When the connection to its broker was opened; `None` while the broker is unreachable.
     pub connected_since: Option<Instant>,
     pub is_voter: bool,
-    /// It has acknowledged the leader's log up to this end.
+    /// The follower has acknowledged the leader's log up to this exclusive index.
     pub matched: u64,
-    /// When the last message that it has responded to was sent.
+    /// Send time of the last message that the follower responded to.
     pub heard: Option<Instant>,
 }
 
 impl FollowerProgress {
-    /// A replica that Raft knows nothing about.
+    /// Progress of a replica that Raft does not track.
     pub fn new(id: BrokerId, connected_since: Option<Instant>) -> FollowerProgress {
         FollowerProgress {
             id,
@@ -214,7 +214,10 @@ mod tests {
         leader.follower.connected_since = Some(leader.now + Duration::from_millis(50));
         assert!(!leader.step(100, 10, None) && !leader.is_stable);
         assert!(leader.step(100, 10, Some(10)));
-        assert!(!leader.step(100, 10, Some(0)), "it has lost its log");
+        assert!(
+            !leader.step(100, 10, Some(0)),
+            "the follower has lost its log"
+        );
         leader.follower.connected_since = None;
         assert!(!leader.step(100, 10, None) && leader.is_stable);
     }
