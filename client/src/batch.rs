@@ -1,5 +1,4 @@
-//! Kafka's record batch, format 2: built record by record, and read back. `legacy` reads what there
-//! was before it.
+//! Encodes and decodes Kafka record batches (magic 2). `legacy` decodes the older message formats.
 //!
 //! ```text
 //! base offset i64 | length i32 | leader epoch i32 | magic i8 | CRC-32C u32 | attributes i16 |
@@ -16,13 +15,13 @@ use bytes::{Buf, Bytes};
 use crc_fast::{CrcAlgorithm, checksum};
 use tidelog_compression::Compression;
 
-/// Bytes of a batch before its records.
+/// The size of the batch header.
 pub(crate) const HEADER_BYTES: usize = 61;
-/// Bytes of base offset and length, which the length does not count.
+/// The size of the base offset and length fields, which the length excludes.
 const LENGTH_PREFIX_BYTES: usize = 12;
-/// The shortest length there is: of a message in format 0 with neither key nor value.
+/// The smallest valid length: a magic 0 message without key or value.
 const LENGTH_MIN: usize = 14;
-/// No partition gets that far, and sums of offsets below it hold.
+/// No partition reaches this offset, and sums of smaller offsets cannot overflow.
 const OFFSET_MAX: i64 = i64::MAX / 4;
 const MAGIC_AT: usize = 16;
 const CRC_AT: usize = 17;
@@ -32,18 +31,18 @@ const CODEC_MASK: i16 = 0b111;
 const LOG_APPEND_TIME: i16 = 1 << 3;
 const TRANSACTIONAL: i16 = 1 << 4;
 const CONTROL: i16 = 1 << 5;
-/// Of Tidelog: one share group gets the records, and the others do not.
+/// Tidelog extension: the batch is delivered to only one share group.
 const ONE_GROUP: i16 = 1 << 8;
-/// The five varints of a record, its attributes, and two bytes a header, at their longest.
+/// The maximum size of a record's varints and attributes, excluding its headers.
 const RECORD_OVERHEAD_BYTES: usize = 1 + 5 + 10 + 5 + 5 + 5 + 5;
 
-/// Who wrote a batch and as which in order; what a broker tells repeated batches by.
+/// The producer ID, epoch and base sequence of a batch, by which the broker detects duplicates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ProducerMark {
     pub id: i64,
     pub epoch: i16,
     pub sequence: i32,
-    /// Part of a transaction.
+    /// Whether the batch is part of a transaction.
     pub transactional: bool,
 }
 
@@ -56,7 +55,8 @@ impl ProducerMark {
         }
     }
 
-    /// Of what follows `count` records. Numbers go on from 0 after the largest i32.
+    /// The stamp of the batch that follows `count` records. Sequence numbers wrap to 0 after
+    /// `i32::MAX`.
     pub(crate) fn after(self, count: i32) -> ProducerMark {
         if self == ProducerMark::NONE {
             return self;
@@ -68,7 +68,7 @@ impl ProducerMark {
         }
     }
 
-    /// Of a producer that does not ask for duplicates to be recognised.
+    /// The stamp of a non-idempotent producer.
     pub(crate) const NONE: ProducerMark = ProducerMark {
         id: -1,
         epoch: -1,
@@ -77,10 +77,10 @@ impl ProducerMark {
     };
 }
 
-/// A batch that records are still added to.
+/// A batch that still accepts records.
 #[derive(Debug)]
 pub(crate) struct BatchBuilder {
-    /// Room for the header, then the records, not compressed.
+    /// Space for the header, followed by the uncompressed records.
     bytes: Vec<u8>,
     count: i32,
     base_timestamp_ms: i64,
@@ -88,7 +88,7 @@ pub(crate) struct BatchBuilder {
 }
 
 impl BatchBuilder {
-    /// Begins a batch with its first record, in a buffer that is empty.
+    /// Starts a batch with its first record. `bytes` must be empty.
     pub(crate) fn new(record: &Record, timestamp_ms: i64, mut bytes: Vec<u8>) -> BatchBuilder {
         bytes.reserve(HEADER_BYTES + size_bound(record));
         bytes.resize(HEADER_BYTES, 0);
@@ -102,12 +102,12 @@ impl BatchBuilder {
         batch
     }
 
-    /// Bytes of the batch so far, not compressed.
+    /// The uncompressed size so far, in bytes.
     pub(crate) fn len(&self) -> usize {
         self.bytes.len()
     }
 
-    /// Bytes that it can have without being moved.
+    /// The size that the batch can reach without reallocating.
     #[cfg(test)]
     pub(crate) fn room(&self) -> usize {
         self.bytes.capacity()
@@ -137,7 +137,7 @@ impl BatchBuilder {
         self.count += 1;
     }
 
-    /// Compresses the records; the batch then waits for its [`ProducerMark`].
+    /// Compresses the records. The batch must then be sealed with its [`ProducerStamp`].
     pub(crate) fn close(self, codec: Compression) -> std::io::Result<ClosedBatch> {
         let bytes = match codec {
             Compression::None => self.bytes,
@@ -193,7 +193,7 @@ impl ClosedBatch {
     }
 }
 
-/// Gives a sealed batch another mark, in a copy.
+/// Returns a copy of a sealed batch with a different producer stamp.
 pub(crate) fn remark(batch: &Bytes, mark: ProducerMark) -> Bytes {
     const MARK_AT: usize = 43;
     let mut bytes = batch.to_vec();
@@ -207,7 +207,7 @@ pub(crate) fn remark(batch: &Bytes, mark: ProducerMark) -> Bytes {
     bytes.into()
 }
 
-/// Marks a sealed batch for one share group, in a copy.
+/// Returns a copy of a sealed batch flagged for a single share group.
 pub(crate) fn for_one_group(batch: &Bytes) -> Bytes {
     let mut bytes = batch.to_vec();
     let attributes = (&bytes[ATTRIBUTES_AT..ATTRIBUTES_AT + 2]).get_i16() | ONE_GROUP;
@@ -221,7 +221,7 @@ fn crc(batch: &[u8]) -> u32 {
     checksum(CrcAlgorithm::Crc32Iscsi, &batch[ATTRIBUTES_AT..]) as u32
 }
 
-/// At least the bytes that `record` takes in a batch, not compressed.
+/// An upper bound on the uncompressed size of `record` in a batch.
 pub(crate) fn size_bound(record: &Record) -> usize {
     let headers: usize = record
         .headers
@@ -279,8 +279,8 @@ fn put_bytes(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
     }
 }
 
-/// Marks the batches of aborted transactions, given as producer id and first offset, so that their
-/// records are not read. Control batches end them.
+/// Flags the batches of aborted transactions so that their records are skipped. `aborted` holds
+/// (producer ID, first offset) pairs; an abort marker ends each transaction.
 pub(crate) fn skip_aborted(batches: &mut [FetchedBatch], mut aborted: Vec<(i64, i64)>) {
     aborted.sort_by_key(|&(_, first_offset)| std::cmp::Reverse(first_offset));
     let mut open = std::collections::HashSet::new();
@@ -302,7 +302,7 @@ pub(crate) fn skip_aborted(batches: &mut [FetchedBatch], mut aborted: Vec<(i64, 
     }
 }
 
-/// A batch as fetched, its checksum verified and its records not yet decompressed.
+/// A fetched batch whose checksum is verified but whose records are not yet decompressed.
 #[derive(Debug, Clone)]
 pub(crate) struct FetchedBatch {
     magic: i8,
@@ -314,13 +314,13 @@ pub(crate) struct FetchedBatch {
     producer_id: i64,
     count: i32,
     records: Bytes,
-    /// Of an aborted transaction.
+    /// Whether the batch belongs to an aborted transaction.
     skip: bool,
 }
 
-/// Cuts fetched bytes into batches. A batch that is cut off at the end is left out: a broker sends
-/// as much as fits. So is a damaged one behind others, and what follows it: the next fetch begins
-/// there.
+/// Splits fetched bytes into batches. Omits a truncated final batch, since a broker sends as many
+/// bytes as fit. Also stops at a corrupt batch that follows valid ones, so that the next fetch
+/// starts there.
 pub(crate) fn split_batches(mut bytes: Bytes) -> Result<Vec<FetchedBatch>, DamagedBatch> {
     let mut batches = Vec::new();
     loop {
@@ -332,7 +332,8 @@ pub(crate) fn split_batches(mut bytes: Bytes) -> Result<Vec<FetchedBatch>, Damag
     }
 }
 
-/// Where the first batch or message begins, and how many bytes it has. None when it is cut off.
+/// Returns the offset and size in bytes of the first batch or message, or `None` if it is
+/// truncated.
 fn first_frame(bytes: &[u8]) -> Result<Option<(i64, usize)>, DamagedBatch> {
     let Some((mut prefix, rest)) = bytes.split_at_checked(LENGTH_PREFIX_BYTES) else {
         return Ok(None);
@@ -340,14 +341,14 @@ fn first_frame(bytes: &[u8]) -> Result<Option<(i64, usize)>, DamagedBatch> {
     let (offset, length) = (prefix.get_i64(), prefix.get_i32());
     let bytes = usize::try_from(length).unwrap_or(0);
     if bytes < LENGTH_MIN || !(0..=OFFSET_MAX).contains(&offset) {
-        let reason = format!("it has offset {offset} and length {length}");
+        let reason = format!("invalid header with offset {offset} and length {length}");
         return Err(DamagedBatch { offset, reason });
     }
     let total = LENGTH_PREFIX_BYTES + bytes;
     Ok((bytes <= rest.len()).then_some((offset, total)))
 }
 
-/// Takes the first batch off fetched bytes. None when it is cut off.
+/// Removes the first batch from `bytes`. Returns `None` if it is truncated.
 fn take_batch(bytes: &mut Bytes) -> Result<Option<FetchedBatch>, DamagedBatch> {
     let Some((base_offset, total)) = first_frame(bytes)? else {
         return Ok(None);
@@ -359,13 +360,13 @@ fn take_batch(bytes: &mut Bytes) -> Result<Option<FetchedBatch>, DamagedBatch> {
     match bytes[MAGIC_AT] as i8 {
         0 | 1 => return legacy::take_batch(bytes),
         MAGIC if total >= HEADER_BYTES => {}
-        MAGIC => return Err(damaged(format!("it has only {total} bytes"))),
-        magic => return Err(damaged(format!("its format {magic} is not known"))),
+        MAGIC => return Err(damaged(format!("the batch has only {total} bytes"))),
+        magic => return Err(damaged(format!("unknown magic value {magic}"))),
     }
     let batch = bytes.split_to(total);
     let stored = (&batch[CRC_AT..ATTRIBUTES_AT]).get_u32();
     if stored != crc(&batch) {
-        return Err(damaged("its checksum is wrong".to_owned()));
+        return Err(damaged("checksum mismatch".to_owned()));
     }
     let mut header = &batch[ATTRIBUTES_AT..HEADER_BYTES];
     let attributes = header.get_i16();
@@ -373,11 +374,11 @@ fn take_batch(bytes: &mut Bytes) -> Result<Option<FetchedBatch>, DamagedBatch> {
     let base_timestamp_ms = header.get_i64();
     let max_timestamp_ms = header.get_i64();
     let producer_id = header.get_i64();
-    // Epoch and sequence mean nothing to a reader.
+    // Consumers do not need the producer epoch and base sequence.
     header.advance(2 + 4);
     let count = header.get_i32();
     if last_offset_delta < 0 || count < 0 {
-        return Err(damaged("its counts are negative".to_owned()));
+        return Err(damaged("negative record count or offset delta".to_owned()));
     }
     Ok(Some(FetchedBatch {
         magic: MAGIC,
@@ -393,7 +394,7 @@ fn take_batch(bytes: &mut Bytes) -> Result<Option<FetchedBatch>, DamagedBatch> {
     }))
 }
 
-/// A batch that cannot be read.
+/// A batch that cannot be decoded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct DamagedBatch {
     pub offset: i64,
@@ -405,23 +406,23 @@ impl FetchedBatch {
         self.attributes & CODEC_MASK != 0
     }
 
-    /// None when its codec is not known here.
+    /// Returns `None` for an unknown codec.
     pub(crate) fn compression(&self) -> Option<Compression> {
         Compression::from_id(self.attributes & CODEC_MASK)
     }
 
-    /// Its records have the time at which the broker got them.
+    /// Whether the timestamps are log append times.
     pub(crate) fn has_append_time(&self) -> bool {
         self.attributes & LOG_APPEND_TIME != 0
     }
 
-    /// Bytes of the records as they were sent.
+    /// The size of the records as sent, in bytes.
     pub(crate) fn len(&self) -> usize {
         self.records.len()
     }
 
-    /// The control record of an aborted transaction: its key is a version and a type, 0 for an
-    /// abort.
+    /// Whether this control batch is an abort marker. Its record's key is a version and a type,
+    /// where type 0 is abort.
     fn is_abort_marker(&self) -> bool {
         let place = TopicPartition::new("", 0);
         let record = self.read_record(&mut self.records.clone(), &place);
@@ -429,11 +430,11 @@ impl FetchedBatch {
         key.is_some_and(|key| key.get(2..4) == Some(&[0, 0]))
     }
 
-    /// Appends the records from offset `from` on. A control batch has none for a reader, nor has
-    /// one of an aborted transaction.
+    /// Appends the records at or after offset `from` to `out`. Control batches and batches of
+    /// aborted transactions yield no records.
     ///
     /// # Errors
-    /// When the records are malformed, or more than `max` bytes after decompression.
+    /// Fails if the records are malformed or decompress to more than `max` bytes.
     pub(crate) fn read(
         &self,
         place: &TopicPartition,
@@ -452,7 +453,7 @@ impl FetchedBatch {
             reason,
         };
         let codec = Compression::from_id(self.attributes & CODEC_MASK)
-            .ok_or_else(|| damaged("its codec is unknown".to_owned()))?;
+            .ok_or_else(|| damaged("unknown compression codec".to_owned()))?;
         let mut bytes = match codec {
             Compression::None => self.records.clone(),
             codec => codec
@@ -462,7 +463,7 @@ impl FetchedBatch {
         };
         for _ in 0..self.count {
             let record = self.read_record(&mut bytes, place);
-            let record = record.ok_or_else(|| damaged("a record in it is cut".to_owned()))?;
+            let record = record.ok_or_else(|| damaged("truncated record".to_owned()))?;
             if record.offset >= from {
                 out.push(record);
             }
@@ -483,7 +484,8 @@ impl FetchedBatch {
         let key = get_bytes(&mut record)?;
         let value = get_bytes(&mut record)?;
         let header_count = usize::try_from(get_varint(&mut record)?).ok()?;
-        // Each takes two bytes or more, so a count cannot claim more memory than was sent.
+        // Each header takes at least two bytes. This check keeps a bogus count from causing a large
+        // allocation.
         if header_count > record.len() / 2 {
             return None;
         }
@@ -524,8 +526,11 @@ fn get_varint(bytes: &mut Bytes) -> Option<i64> {
     None
 }
 
-/// The outer None: malformed; the inner: null.
-#[expect(clippy::option_option, reason = "malformed and null are two things")]
+/// The outer `None` means malformed; the inner one means null.
+#[expect(
+    clippy::option_option,
+    reason = "malformed and null are distinct results"
+)]
 fn get_bytes(bytes: &mut Bytes) -> Option<Option<Bytes>> {
     match get_varint(bytes)? {
         -1 => Some(None),

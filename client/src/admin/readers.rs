@@ -1,5 +1,5 @@
-//! Which groups read a topic. No broker knows all of them: each is asked for those that it
-//! coordinates, many in one request.
+//! Finds the groups that consume a topic. No single broker knows them all, so each broker is
+//! queried, in batches, for the groups that it coordinates.
 
 use super::groups::GroupListing;
 use super::share_groups::SHARE;
@@ -19,33 +19,33 @@ use tidelog_proto_kafka::DescribeShareGroupOffsetsRequest;
 use tidelog_proto_kafka::describe_share_group_offsets::{RequestGroup, RequestTopic};
 use tokio::time::Instant;
 
-/// Groups share a request from this version on, and name topics by id from version 10 on.
+/// OffsetFetch accepts multiple groups from version 8, and identifies topics by ID from version 10.
 const MANY_GROUPS: std::ops::RangeInclusive<i16> = 8..=9;
-/// Partitions times groups in one request, so that answers stay below a mebibyte.
+/// The maximum of partitions times groups per request, which keeps responses below 1 MiB.
 const OFFSETS_MAX: usize = 20_000;
-/// Of queues, which tell more of each.
+/// The same limit for share groups, whose responses are larger per partition.
 const QUEUES_MAX: usize = 200;
 
-/// A group that reads a topic.
+/// A group that consumes a topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TopicReader {
     /// The group.
     pub group: GroupListing,
-    /// The next record of each partition that it has read of; in a share group the first that
-    /// nobody is done with.
+    /// The committed offset of each partition that the group has consumed; for a share group, the
+    /// start offset.
     pub next: BTreeMap<i32, i64>,
-    /// Records that nobody is done with, of a share group whose broker says it.
+    /// For a share group, the number of unacknowledged records, if the broker reports it.
     pub waiting: Option<i64>,
 }
 
 impl Admin {
-    /// The groups that have read the topic, by name: consumer groups that have committed an offset
-    /// of it, and share groups that have begun with it. Those that may not be described are left
-    /// out.
+    /// Returns the groups that consume the topic, sorted by ID: consumer groups with a committed
+    /// offset in it, and share groups with a start offset in it. Omits groups that the client is
+    /// not authorized to describe.
     ///
     /// # Errors
-    /// When a broker cannot be asked, or is too old to be asked for many groups at once.
+    /// Fails if a broker cannot be reached or is too old for multi-group requests.
     #[boxed]
     pub async fn readers(&self, topic: &TopicInfo) -> Result<Vec<TopicReader>> {
         self.cluster.refresh().await?;
@@ -58,7 +58,7 @@ impl Admin {
             readers.extend(found?);
         }
         readers.sort_by(|a, b| a.group.group_id.cmp(&b.group.group_id));
-        // One that has moved meanwhile is known to two brokers.
+        // A group whose coordinator changed during the listing is reported by two brokers.
         readers.dedup_by(|a, b| a.group.group_id == b.group.group_id);
         Ok(readers)
     }
@@ -108,7 +108,10 @@ impl Admin {
         let response = connection.send(version, &request, limit).await?;
         let mut readers = Vec::new();
         for answer in response.groups {
-            let what = format!("ask what group {:?} has read", answer.group_id.0.as_str());
+            let what = format!(
+                "fetch the offsets of group {:?}",
+                answer.group_id.0.as_str()
+            );
             if !is_told(Error::check(what, answer.error_code, None))? {
                 continue;
             }
@@ -142,7 +145,10 @@ impl Admin {
         let response = self.cluster.send(&connection, &request, deadline).await?;
         let mut readers = Vec::new();
         for answer in response.groups {
-            let what = format!("ask what queue {:?} has read", answer.group_id.as_str());
+            let what = format!(
+                "describe the offsets of queue {:?}",
+                answer.group_id.as_str()
+            );
             let message = answer.error_message.as_deref();
             if !is_told(Error::check(what, answer.error_code, message))? {
                 continue;
@@ -159,7 +165,8 @@ impl Admin {
     }
 }
 
-/// Whether there is an answer about a group: who may not describe one is told nothing of it.
+/// Returns `false` if the client is not authorized to describe the group, and passes other errors
+/// on.
 fn is_told(checked: Result<()>) -> Result<bool> {
     match checked {
         Ok(()) => Ok(true),
@@ -168,7 +175,7 @@ fn is_told(checked: Result<()>) -> Result<bool> {
     }
 }
 
-/// None for a group that has nothing to do with the topic.
+/// Returns `None` if the group has no offset in the topic.
 fn reader(
     groups: &[GroupListing],
     group_id: &str,

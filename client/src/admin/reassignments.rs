@@ -1,4 +1,4 @@
-//! Partitions that move to other brokers (KIP-455).
+//! Partition reassignments (KIP-455).
 
 use super::{Admin, text};
 use crate::boxed;
@@ -14,29 +14,30 @@ use kafka_protocol::messages::{
 };
 use std::collections::BTreeMap;
 
-/// A partition that is moving.
+/// A reassignment in progress.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Reassignment {
     /// The partition.
     pub partition: TopicPartition,
-    /// The brokers it is on now and those it moves to, the preferred leader first.
+    /// The union of the current and target replicas, preferred leader first.
     pub replicas: Vec<i32>,
-    /// Those of `replicas` that still copy it.
+    /// The members of `replicas` that are still catching up.
     pub adding: Vec<i32>,
-    /// Those of `replicas` that drop it once the others have it.
+    /// The members of `replicas` that are removed once the new replicas have caught up.
     pub removing: Vec<i32>,
 }
 
 impl Reassignment {
-    /// The brokers it was on before, by id: which of them was preferred is not told.
+    /// The original replicas, sorted by ID. The response does not say which was the preferred
+    /// leader.
     pub fn from(&self) -> Vec<i32> {
         let mut from = self.without(&self.adding);
         from.sort_unstable();
         from
     }
 
-    /// The brokers it will be on, the preferred leader first.
+    /// The target replicas, preferred leader first.
     pub fn to(&self) -> Vec<i32> {
         self.without(&self.removing)
     }
@@ -59,16 +60,15 @@ fn by_topic<T>(places: impl Iterator<Item = (TopicPartition, T)>) -> BTreeMap<St
 }
 
 impl Admin {
-    /// Begins moves of partitions to the brokers given for each, the preferred leader first;
-    /// another number of brokers than before is allowed. `None` cancels the move that is under way.
-    /// The answer comes when the moves are noted, not when they are done:
-    /// [`Admin::list_reassignments`] tells that.
+    /// Starts reassigning each partition to the given replicas, preferred leader first. The
+    /// replication factor may change. `None` cancels a reassignment in progress. Returns once the
+    /// reassignments are recorded; use [`Admin::list_reassignments`] to see when they finish.
     ///
     /// # Errors
-    /// The outer one when no broker could be asked. For each partition what stood against it, such
-    /// as [`ErrorCode::INVALID_REPLICA_ASSIGNMENT`](crate::ErrorCode) for a broker that is not
-    /// there, or [`ErrorCode::NO_REASSIGNMENT_IN_PROGRESS`](crate::ErrorCode) when there is nothing
-    /// to cancel.
+    /// The outer result fails if no broker could be reached. Each partition has its own result,
+    /// such as [`ErrorCode::INVALID_REPLICA_ASSIGNMENT`](crate::ErrorCode) for an unknown broker,
+    /// or [`ErrorCode::NO_REASSIGNMENT_IN_PROGRESS`](crate::ErrorCode) if there is nothing to
+    /// cancel.
     #[boxed]
     pub async fn alter_reassignments(
         &self,
@@ -98,11 +98,11 @@ impl Admin {
         .await
     }
 
-    /// The moves under way, in order: of these partitions, or all (`None`). Empty when all are
-    /// done.
+    /// Lists the reassignments in progress, sorted by partition, for the given partitions or with
+    /// `None` for all. The list is empty once all have finished.
     ///
     /// # Errors
-    /// When no broker could be asked.
+    /// Fails if no broker could be reached.
     #[boxed]
     pub async fn list_reassignments(
         &self,
@@ -150,7 +150,7 @@ fn outcomes(response: AlterPartitionReassignmentsResponse) -> BTreeMap<TopicPart
         let name = topic.name.0;
         topic.partitions.into_iter().map(move |partition| {
             let place = TopicPartition::new(&*name, partition.partition_index);
-            let what = format!("move {place}");
+            let what = format!("reassign {place}");
             let message = partition.error_message.as_deref();
             let outcome = Error::check(what, partition.error_code, message);
             (place, outcome)

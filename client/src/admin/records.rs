@@ -1,5 +1,5 @@
-//! Records for whoever looks at them: some of here, some of there, with what a consumer need not
-//! know, such as how their batch was compressed. Nothing is fetched ahead, and nothing waited for.
+//! Reads records at arbitrary offsets for inspection, with batch details that a consumer does not
+//! expose, such as the compression codec. Reads neither prefetch nor wait for new records.
 
 use super::Admin;
 use crate::batch::FetchedBatch;
@@ -16,49 +16,51 @@ use std::time::Duration;
 use tidelog_compression::Compression;
 use tokio::time::{Instant, timeout_at};
 
-/// Of one answer; exceeded only by a single larger batch.
+/// The size limit of a fetch response. Only a single larger batch can exceed it.
 const ANSWER_BYTES_MAX: usize = 4 << 20;
-/// A batch that becomes larger when decompressed is not read.
+/// A batch that decompresses to more than this is not read.
 const BATCH_BYTES_MAX: usize = 64 << 20;
-/// From so many bytes on decompression leaves the async workers.
+/// Compressed batches of at least this size are decompressed on a blocking thread.
 const READ_INLINE_BYTES_MAX: usize = 16 << 10;
-/// Of partitions whose leaders are not found, or are others than was thought.
+/// The number of attempts for a partition whose leader is unknown or has changed.
 const TRIES: u32 = 4;
 
-/// Records that were written together.
+/// A record batch as stored.
 #[derive(Debug, Clone)]
 pub struct StoredBatch {
-    /// How they are compressed; None where that is not known here.
+    /// The compression codec, or `None` if this client does not know it.
     pub compression: Option<Compression>,
-    /// Their time is when the broker got them, and not what their producer said.
+    /// Whether the timestamps are the broker's log append time rather than the producer's create
+    /// time.
     pub has_append_time: bool,
-    /// All of them; none where they are marks of transactions, or of an aborted one.
+    /// All records of the batch. Empty for control batches and batches of aborted transactions.
     pub records: Vec<ConsumerRecord>,
 }
 
-/// Some batches of a partition, in order.
+/// Consecutive batches of a partition.
 #[derive(Debug, Clone)]
 pub struct Excerpt {
-    /// None where nothing is left. The first may begin before the offset that was asked for.
+    /// The batches; empty at the end of the partition. The first may start before the requested
+    /// offset.
     pub batches: Vec<StoredBatch>,
-    /// Of the first record there is, control records and those of aborted transactions included.
+    /// The offset of the first record, counting control records and records of aborted
+    /// transactions.
     pub first_offset: i64,
-    /// Where what follows begins.
+    /// The offset after the last batch.
     pub next_offset: i64,
-    /// The end, for who reads committed records only.
+    /// The last stable offset.
     pub end_offset: i64,
 }
 
-/// A partition that cannot be read now, and why.
+/// A partition that currently has no known leader, and the reason.
 type Leaderless = (i32, Error);
 
 impl Admin {
-    /// Committed records of some of a topic's partitions, each from an offset on: at least one
-    /// batch, and no more than about `bytes_max`, as they are stored. Returns what came of each
-    /// partition.
+    /// Reads committed records from partitions of a topic, each from the given offset. Returns a
+    /// result per partition with at least one batch and at most about `bytes_max` bytes as stored.
     ///
     /// # Errors
-    /// When there is no such topic, or no broker answers.
+    /// Fails if the topic does not exist or no broker responds.
     #[boxed]
     pub async fn read(
         &self,
@@ -101,7 +103,7 @@ impl Admin {
                 let late = || Error::Timeout {
                     what: "read records".to_owned(),
                     waited_ms: self.cluster.config().call_timeout.as_millis() as u64,
-                    last: "the leader does not answer, or puts it off for a quota".to_owned(),
+                    last: "the leader is not responding or is throttling the client".to_owned(),
                 };
                 failed.extend(open.keys().map(|&partition| (partition, late())));
                 tries = TRIES;
@@ -125,7 +127,7 @@ impl Admin {
         Ok(read)
     }
 
-    /// What to fetch of whom, and the partitions without a leader.
+    /// Groups the fetch targets by leader, and returns the partitions without a leader separately.
     fn leaders(
         &self,
         topic: &Arc<str>,
@@ -150,15 +152,15 @@ impl Admin {
     }
 }
 
-/// The answers that are final. What does not fit into one is missing there and has to be asked for
-/// again; but the first partition that has anything gets a batch at least.
+/// Returns the results that are final. A partition whose data did not fit into the response must be
+/// fetched again; the first partition with data always gets at least one batch.
 fn settled(done: FetchDone) -> Vec<(i32, i64, Result<Answer>)> {
     let has_any = |answer: &Answer| !answer.batches.is_empty();
     let mut answers = done.answers.iter();
     let any = answers.any(|(_, _, answer)| answer.as_ref().is_ok_and(has_any));
     let is_final = |(_, from, answer): &(u64, i64, Result<Answer>)| match answer {
         Ok(answer) => !any || has_any(answer) || *from >= answer.last_stable_offset,
-        // Cut off behind the batches of others.
+        // The batch was truncated because other partitions filled the response.
         Err(Error::RecordTooLarge { .. }) => !any,
         Err(_) => true,
     };
@@ -216,7 +218,8 @@ mod tests {
     use kafka_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
     use kafka_protocol::messages::{FetchRequest, FetchResponse, MetadataRequest};
 
-    /// Has one record in each partition, and room for that of one partition in an answer.
+    /// A broker with one record per partition, whose responses have space for only one partition's
+    /// record.
     fn fetch(request: FetchRequest) -> FetchResponse {
         let topic = &request.topics[0];
         let asked = topic.partitions.iter().enumerate();

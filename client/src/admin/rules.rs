@@ -1,4 +1,4 @@
-//! Rules: who may, or may not, do what to what. Kafka calls them ACLs.
+//! Access control lists (ACLs).
 
 use super::{Admin, text};
 use crate::boxed;
@@ -10,11 +10,11 @@ use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAcl
 use kafka_protocol::protocol::StrBytes;
 use std::fmt;
 
-/// Everyone, every name, every address.
+/// The wildcard principal name, resource name or host.
 const ANY: &str = "*";
-/// The name of the one resource that is a cluster.
+/// The name of the cluster resource.
 const CLUSTER: &str = "kafka-cluster";
-/// Kafka's number for "whichever it is", in every field of a filter that is a number.
+/// Kafka's code for `ANY` in every numeric filter field.
 const WHICHEVER: i8 = 1;
 const LITERAL: i8 = 3;
 const PREFIXED: i8 = 4;
@@ -28,12 +28,12 @@ macro_rules! numbered {
         #[non_exhaustive]
         pub enum $name {
             $($(#[$doc])* $variant,)*
-            /// One that this client has no name for, by Kafka's number.
+            /// A value that this client does not know, by Kafka's code.
             Other(i8),
         }
 
         impl $name {
-            /// The value with this number in Kafka's protocol.
+            /// Returns the value with this code in Kafka's protocol.
             pub fn of(number: i8) -> $name {
                 match number {
                     $($number => $name::$variant,)*
@@ -41,7 +41,7 @@ macro_rules! numbered {
                 }
             }
 
-            /// Kafka's number of it.
+            /// Returns the value's code in Kafka's protocol.
             pub fn number(self) -> i8 {
                 match self {
                     $($name::$variant => $number,)*
@@ -53,64 +53,65 @@ macro_rules! numbered {
 }
 
 numbered! {
-    /// What is done to a resource (Kafka's `AclOperation`).
+    /// An operation on a resource (Kafka's `AclOperation`).
     Operation {
-        /// Whatever can be done to it.
+        /// Every operation.
         All = 2,
-        /// Read records, or read as a member of a group.
+        /// Read records, or consume as a member of a group.
         Read = 3,
-        /// Write records, or use a transactional id.
+        /// Write records, or use a transactional ID.
         Write = 4,
-        /// Make topics.
+        /// Create topics.
         Create = 5,
-        /// Delete it, or its records.
+        /// Delete the resource or its records.
         Delete = 6,
-        /// Change it: more partitions, say; of the cluster, rules and users as well.
+        /// Alter the resource, for example add partitions. On the cluster, this includes altering
+        /// ACLs and users.
         Alter = 7,
-        /// See that it is there, and what it looks like.
+        /// See that the resource exists, and read its metadata.
         Describe = 8,
-        /// What brokers do among themselves.
+        /// Send inter-broker requests.
         ClusterAction = 9,
-        /// See its settings.
+        /// Read the resource's configs.
         DescribeConfigs = 10,
-        /// Change its settings.
+        /// Alter the resource's configs.
         AlterConfigs = 11,
-        /// Be an idempotent producer; who may write to any topic needs no rule for it.
+        /// Produce idempotently. A principal that may write to any topic does not need this.
         IdempotentWrite = 12,
-        /// Make delegation tokens for that user.
+        /// Create delegation tokens for the user.
         CreateTokens = 13,
-        /// See the delegation tokens of that user.
+        /// Describe the user's delegation tokens.
         DescribeTokens = 14,
-        /// Prepare transactions that another system ends (KIP-939).
+        /// Prepare transactions that an external coordinator completes (KIP-939).
         TwoPhaseCommit = 15,
     }
 }
 
 numbered! {
-    /// What something is done to (Kafka's `ResourceType`).
+    /// The type of a resource (Kafka's `ResourceType`).
     ResourceKind {
-        /// Topics, by their names.
+        /// Topics, by name.
         Topic = 2,
-        /// Groups, by their ids.
+        /// Groups, by ID.
         Group = 3,
-        /// The cluster; its one name is `kafka-cluster`.
+        /// The cluster, whose only name is `kafka-cluster`.
         Cluster = 4,
-        /// Transactional ids.
+        /// Transactional IDs.
         TransactionalId = 5,
-        /// Delegation tokens, by their ids.
+        /// Delegation tokens, by ID.
         DelegationToken = 6,
-        /// Users, by their names.
+        /// Users, by name.
         User = 7,
     }
 }
 
-/// Which names a rule is for.
+/// The resource names that an ACL applies to.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum NamePattern {
-    /// That one. A star stands for every name.
+    /// Exactly this name. `*` matches every name.
     Literal(String),
-    /// All that begin so. A star stands for itself here, and no name begins with one.
+    /// Every name with this prefix. `*` is not a wildcard here, and no name starts with it.
     Prefixed(String),
 }
 
@@ -119,12 +120,12 @@ impl NamePattern {
         match number {
             LITERAL => Ok(NamePattern::Literal(name.to_owned())),
             PREFIXED => Ok(NamePattern::Prefixed(name.to_owned())),
-            // Leaving out a rule, or taking it for another, would say wrong things about rights.
+            // Skipping or misreading an ACL would misreport permissions.
             other => Err(Error::Config {
-                setting: "rules",
+                setting: "ACLs",
                 reason: format!(
-                    "the cluster has one for {name:?} with a pattern of kind {other}, which this \
-                     client does not know; update it"
+                    "the cluster has an ACL for {name:?} with unknown pattern type {other}; \
+                     upgrade this client"
                 ),
             }),
         }
@@ -137,13 +138,13 @@ impl NamePattern {
         }
     }
 
-    /// The name, or its beginning.
+    /// The literal name or the prefix.
     pub fn name(&self) -> &str {
         let (NamePattern::Literal(name) | NamePattern::Prefixed(name)) = self;
         name
     }
 
-    /// Whether the rule is for that name.
+    /// Whether the pattern matches `name`.
     pub fn covers(&self, name: &str) -> bool {
         match self {
             NamePattern::Literal(own) => own == ANY || own == name,
@@ -152,27 +153,28 @@ impl NamePattern {
     }
 }
 
-/// Who may, or may not, do what to what.
+/// An ACL: allows or denies a principal an operation on matching resources.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub struct Rule {
-    /// The kind of thing it is about.
+    /// The resource type.
     pub kind: ResourceKind,
-    /// The names it is about.
+    /// The resource name pattern.
     pub names: NamePattern,
-    /// `User:NAME`, compared letter by letter; `User:*` is everyone, `User:ANONYMOUS` who has not
-    /// logged in. Of a certificate it is the whole name, in its order.
+    /// `User:NAME`, compared exactly. `User:*` matches every user and `User:ANONYMOUS` matches
+    /// unauthenticated clients. For a certificate, the name is the full distinguished name, in its
+    /// original order.
     pub principal: String,
-    /// The client's IP address, or `*` for every one.
+    /// The client's IP address, or `*` for any.
     pub host: String,
-    /// What may be done.
+    /// The operation.
     pub operation: Operation,
-    /// Forbids instead. What is forbidden by one rule is allowed by no other.
+    /// Whether the ACL denies the operation. Deny ACLs take precedence over allow ACLs.
     pub denies: bool,
 }
 
 impl Rule {
-    /// That a user may do something, from every address.
+    /// Creates an ACL that allows a user an operation from any host.
     pub fn allow(user: &str, operation: Operation, kind: ResourceKind, names: NamePattern) -> Rule {
         Rule {
             kind,
@@ -184,20 +186,20 @@ impl Rule {
         }
     }
 
-    /// That a user may do something to the cluster, from every address.
+    /// Creates an ACL that allows a user a cluster operation from any host.
     pub fn allow_to_cluster(user: &str, operation: Operation) -> Rule {
         let name = NamePattern::Literal(CLUSTER.to_owned());
         Rule::allow(user, operation, ResourceKind::Cluster, name)
     }
 
-    /// The same for clients at that address only.
+    /// Restricts the ACL to clients at this IP address.
     #[must_use]
     pub fn from_host(mut self, address: impl Into<String>) -> Rule {
         self.host = address.into();
         self
     }
 
-    /// The same, but it forbids.
+    /// Turns the ACL into a deny ACL.
     #[must_use]
     pub fn denied(mut self) -> Rule {
         self.denies = true;
@@ -205,7 +207,7 @@ impl Rule {
     }
 }
 
-/// As people read it: `User:ann may Read Topic "a-" (prefixed) from 10.0.0.1`.
+/// Formats the ACL as `User:ann may Read Topic "a-" (prefixed) from 10.0.0.1`.
 impl fmt::Display for Rule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let may = if self.denies { "may not" } else { "may" };
@@ -225,38 +227,38 @@ impl fmt::Display for Rule {
     }
 }
 
-/// Which names the rules have that a [`RuleFilter`] finds.
+/// The name patterns that a [`RuleFilter`] matches.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub enum NameFilter {
-    /// Whichever.
+    /// Any pattern.
     #[default]
     All,
-    /// Exactly these.
+    /// Exactly this pattern.
     Is(NamePattern),
-    /// All that cover this name: its own, `*`, and beginnings of it.
+    /// Every pattern that matches this name: the literal name, `*`, and its prefixes.
     Covers(String),
 }
 
-/// Which rules are meant. A field that is None lets all through.
+/// Selects ACLs. A field that is `None` matches any value.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct RuleFilter {
-    /// The kind of thing they are about.
+    /// The resource type.
     pub kind: Option<ResourceKind>,
-    /// The names they are about.
+    /// The resource name patterns.
     pub names: NameFilter,
-    /// As [`Rule::principal`]; finds no rules for everyone beside those for a user.
+    /// As [`Rule::principal`]. Filtering by a user does not also match `User:*`.
     pub principal: Option<String>,
     /// As [`Rule::host`].
     pub host: Option<String>,
-    /// What they are about; finds no rules for [`Operation::All`] beside those for another.
+    /// The operation. Filtering by a specific operation does not also match [`Operation::All`].
     pub operation: Option<Operation>,
-    /// Only those that forbid, or only those that allow.
+    /// `Some(true)` matches only deny ACLs, `Some(false)` only allow ACLs.
     pub denies: Option<bool>,
 }
 
-/// Lets exactly that rule through.
+/// A filter that matches exactly this ACL.
 impl From<&Rule> for RuleFilter {
     fn from(rule: &Rule) -> RuleFilter {
         RuleFilter {
@@ -271,9 +273,9 @@ impl From<&Rule> for RuleFilter {
 }
 
 impl RuleFilter {
-    /// As both requests have it that take one.
+    /// The filter's wire fields, which DescribeAcls and DeleteAcls share.
     fn encoded(&self) -> DeleteAclsFilter {
-        /// Kafka's number of patterns that cover a name.
+        /// Kafka's `MATCH` pattern type.
         const COVERING: i8 = 2;
         let (pattern, name) = match &self.names {
             NameFilter::All => (WHICHEVER, None),
@@ -307,11 +309,11 @@ fn deleted(rule: DeleteAclsMatchingAcl) -> Result<Rule> {
 }
 
 impl Admin {
-    /// The rules that the filter lets through, in order.
+    /// Returns the ACLs that match the filter, sorted.
     ///
     /// # Errors
-    /// [`ErrorCode::SECURITY_DISABLED`](crate::ErrorCode) when the cluster asks no rules;
-    /// otherwise what it says against it.
+    /// [`ErrorCode::SECURITY_DISABLED`](crate::ErrorCode) if authorization is disabled, or another
+    /// error if the cluster rejects the request.
     #[boxed]
     pub async fn describe_rules(&self, filter: &RuleFilter) -> Result<Vec<Rule>> {
         let asked = filter.encoded();
@@ -323,7 +325,7 @@ impl Admin {
             .with_host_filter(asked.host_filter)
             .with_operation(asked.operation)
             .with_permission_type(asked.permission_type);
-        let what = "list the rules";
+        let what = "list the ACLs";
         let found = self.ask_controller(what, &request, |_, response| {
             Error::check(what, response.error_code, response.error_message.as_deref())?;
             let mut rules = Vec::new();
@@ -345,11 +347,11 @@ impl Admin {
         found.await
     }
 
-    /// Adds rules; those that are there already stay as they are.
+    /// Creates ACLs. Existing ones are unchanged.
     ///
     /// # Errors
-    /// The first that the cluster refuses, and why. The others are added then, and adding all of
-    /// them again does no harm.
+    /// Returns the error of the first ACL that the cluster rejects. The other ACLs are still
+    /// created, and repeating the call is safe.
     #[boxed]
     pub async fn create_rules(&self, rules: &[Rule]) -> Result<()> {
         let creations = rules.iter().map(|rule| {
@@ -363,27 +365,26 @@ impl Admin {
                 .with_permission_type(permission(rule.denies))
         });
         let request = CreateAclsRequest::default().with_creations(creations.collect());
-        let created = self.ask_controller("add rules", &request, |_, response| {
+        let created = self.ask_controller("create ACLs", &request, |_, response| {
             let mut results = response.results.iter().zip(rules);
             results.try_for_each(|(result, rule)| {
-                let what = format!("add the rule that {rule}");
+                let what = format!("create the ACL {rule}");
                 Error::check(what, result.error_code, result.error_message.as_deref())
             })
         });
         created.await
     }
 
-    /// Deletes every rule that one of the filters lets through, and returns them in order.
+    /// Deletes every ACL that matches one of the filters, and returns the deleted ACLs, sorted.
     ///
     /// # Errors
-    /// What the cluster says against one of the filters; what the others found is deleted then.
-    /// After a lost connection rules may be missing from the answer that an earlier attempt has
-    /// deleted.
+    /// Fails if the cluster rejects a filter; the matches of the other filters are still deleted.
+    /// After a lost connection, the result may omit ACLs that an earlier attempt deleted.
     #[boxed]
     pub async fn delete_rules(&self, filters: &[RuleFilter]) -> Result<Vec<Rule>> {
         let filters = filters.iter().map(RuleFilter::encoded).collect();
         let request = DeleteAclsRequest::default().with_filters(filters);
-        let what = "delete rules";
+        let what = "delete ACLs";
         let check = |code, message: Option<&StrBytes>| {
             Error::check(what, code, message.map(|message| &**message))
         };

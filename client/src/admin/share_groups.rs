@@ -1,4 +1,4 @@
-//! Share groups (KIP-932): who is in them, and what has become of the records.
+//! Share groups (KIP-932): members, offsets and the delivery state of records.
 
 use super::groups::{GroupDescription, GroupMember, in_order};
 use super::{Admin, text};
@@ -19,65 +19,66 @@ use tidelog_proto_kafka::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse,
 };
 
-/// The type of share groups.
+/// The group type of share groups.
 pub(super) const SHARE: &str = "share";
 
-/// How far a share group is in one partition.
+/// A share group's progress in one partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ShareGroupProgress {
-    /// All before it is done with. None where the group has not begun.
+    /// The start offset: every earlier record is acknowledged or archived. `None` if the group has
+    /// not started on the partition.
     pub start: Option<i64>,
-    /// Records that nobody is done with. None when the broker does not say.
+    /// The number of records that are neither acknowledged nor archived, if the broker reports it.
     pub lag: Option<i64>,
-    /// What brokers of Tidelog say beside it; None from others.
+    /// Additional status from Tidelog brokers; `None` from other brokers.
     pub queue: Option<QueueStatus>,
 }
 
-/// What a share group has done with a partition's records.
+/// The delivery state of a share-partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct QueueStatus {
-    /// Records that members have.
+    /// The number of records currently acquired by members.
     pub in_flight: u32,
-    /// Records that were given back, and wait to be handed out again.
+    /// The number of released records that are waiting for redelivery.
     pub tried: u32,
-    /// When the oldest record was written that nobody is done with, in milliseconds since 1970.
+    /// The timestamp of the oldest unacknowledged record, in milliseconds since the Unix epoch.
     pub oldest_ms: Option<i64>,
-    /// Records that were dealt with.
+    /// The number of accepted records.
     pub acknowledged: u64,
-    /// Records that were given up because a member said that they never work.
+    /// The number of records archived because a member rejected them.
     pub rejected: u64,
-    /// Records that were given up because they were handed out as often as is allowed.
+    /// The number of records archived because they reached the delivery limit.
     pub exhausted: u64,
-    /// Records that the log lost before anybody was done with them.
+    /// The number of records deleted from the log before they were acknowledged.
     pub lost: u64,
-    /// Of those given up, the ones that are in a topic for dead letters.
+    /// The number of archived records that were written to a dead-letter topic.
     pub dead_letters: u64,
-    /// Records that are given up, and whose dead letters are still to be written.
+    /// The number of archived records whose dead letters have not been written yet.
     pub dead: u32,
-    /// Why those cannot be written; None when nothing stands in the way.
+    /// The reason why dead letters cannot be written, if any.
     pub trouble: Option<String>,
-    /// The first record that nobody has had; nor has anybody had those behind it.
+    /// The offset from which no record has been delivered yet.
     pub next_offset: Option<i64>,
-    /// The first of those that are with members or were given back, in order.
+    /// The first ranges of acquired or released records, in offset order.
     pub records: Vec<QueueRecords>,
 }
 
-/// Neighbouring records of a queue in the same state.
+/// A range of consecutive records in the same delivery state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct QueueRecords {
-    /// The first of them.
+    /// The first offset of the range.
     pub first_offset: i64,
-    /// The last of them.
+    /// The last offset of the range.
     pub last_offset: i64,
-    /// How often they were handed out.
+    /// The delivery count.
     pub deliveries: u32,
-    /// Who has them; None: they were given back.
+    /// The member that has acquired the records, or `None` if they were released.
     pub member_id: Option<String>,
-    /// When their member's time is over, or before when they are not handed out again, in
-    /// milliseconds since 1970.
+    /// When the acquisition lock expires or, for released records, the earliest redelivery time, in
+    /// milliseconds since the Unix epoch.
     pub until_ms: Option<i64>,
 }
 
@@ -118,18 +119,18 @@ impl From<describe::Queue> for QueueStatus {
     }
 }
 
-/// -1 stands for none.
+/// Maps the wire value -1 to `None`.
 fn known(number: i64) -> Option<i64> {
     Some(number).filter(|&number| number >= 0)
 }
 
 impl Admin {
-    /// How far a share group is in each partition that it uses; a group that does not exist uses
-    /// none. A partition that nobody can tell of just now, such as one without a leader, has an
-    /// error of its own.
+    /// Returns a share group's progress in each of its partitions; empty if the group does not
+    /// exist. A partition whose state is unavailable, for example because it has no leader, has its
+    /// own error.
     ///
     /// # Errors
-    /// [`Error::Unsupported`] when the cluster has no share groups.
+    /// [`Error::Unsupported`] if the cluster does not support share groups.
     #[boxed]
     pub async fn share_group_progress(
         &self,
@@ -156,7 +157,7 @@ impl Admin {
             for partition in topic.partitions {
                 let place = TopicPartition::new(&*topic.topic_name, partition.partition_index);
                 let message = partition.error_message.as_deref();
-                let what = format!("ask how far share group {group_id:?} is in {place}");
+                let what = format!("describe the offset of share group {group_id:?} in {place}");
                 let checked = Error::check(what, partition.error_code, message);
                 found.insert(place, checked.map(|()| partition.into()));
             }
@@ -164,11 +165,11 @@ impl Admin {
         Ok(found)
     }
 
-    /// Lets a share group without members begin at other offsets: what is behind them is handed out
-    /// again, also where it was dealt with.
+    /// Resets the start offsets of a share group that has no members. Records from those offsets on
+    /// are delivered again, even if they were acknowledged.
     ///
     /// # Errors
-    /// [`ErrorCode::NON_EMPTY_GROUP`] when it has members.
+    /// [`ErrorCode::NON_EMPTY_GROUP`] if the group has members.
     #[boxed]
     pub async fn alter_share_group_offsets(
         &self,
@@ -186,16 +187,16 @@ impl Admin {
         self.alter_share_group(group_id, partitions).await.map(drop)
     }
 
-    /// Hands records out once more to a share group, which may have members: also such as it is
-    /// done with. Those that still wait, or that a member has, stay as they are. Returns the ones
-    /// that the log has no longer.
+    /// Redelivers records to a share group, including acknowledged and archived ones. The group may
+    /// have members. Records that are available or acquired are unaffected. Returns the offsets
+    /// that are no longer in the log.
     ///
-    /// Brokers of Tidelog do this. Others would take it for
-    /// [`alter_share_group_offsets`](Admin::alter_share_group_offsets), so a cluster is asked first
-    /// whether it [tells of queues](ShareGroupProgress::queue).
+    /// Only Tidelog brokers support this. Other brokers would treat the request as
+    /// [`alter_share_group_offsets`](Admin::alter_share_group_offsets), so the client first checks
+    /// that the cluster [reports queue status](ShareGroupProgress::queue).
     ///
     /// # Errors
-    /// [`ErrorCode::UNSUPPORTED_VERSION`] when the cluster does not tell of queues.
+    /// [`ErrorCode::UNSUPPORTED_VERSION`] if the cluster does not report queue status.
     #[boxed]
     pub async fn offer_again(
         &self,
@@ -205,7 +206,7 @@ impl Admin {
         let progress = self.share_group_progress(group_id).await?;
         let mut known = progress.values().flatten();
         if !known.any(|progress| progress.queue.is_some()) {
-            let what = format!("offer records again to share group {group_id:?}");
+            let what = format!("redeliver records to share group {group_id:?}");
             return Err(Error::broker(what, ErrorCode::UNSUPPORTED_VERSION));
         }
         let partitions = records.iter().map(|(place, offsets)| {
@@ -266,10 +267,10 @@ impl Admin {
         altered.await
     }
 
-    /// Forgets how far a share group without members is in these topics.
+    /// Deletes the offsets in these topics of a share group that has no members.
     ///
     /// # Errors
-    /// [`ErrorCode::NON_EMPTY_GROUP`] when it has members.
+    /// [`ErrorCode::NON_EMPTY_GROUP`] if the group has members.
     #[boxed]
     pub async fn delete_share_group_offsets(
         &self,
@@ -303,7 +304,7 @@ impl Admin {
 }
 
 /// # Errors
-/// [`ErrorCode::GROUP_ID_NOT_FOUND`] when it is none, or does not exist.
+/// [`ErrorCode::GROUP_ID_NOT_FOUND`] if the group does not exist or is not a share group.
 pub(super) async fn describe(coordinator: &Coordinator) -> Result<GroupDescription> {
     let build = |_: i16| {
         ShareGroupDescribeRequest::default().with_group_ids(vec![GroupId(coordinator.key())])
@@ -392,7 +393,8 @@ mod tests {
         }
     }
 
-    /// Offers offsets 3 and 9, of which the log has lost 3. Returns what was asked to be altered.
+    /// Redelivers offsets 3 and 9, of which 3 is no longer in the log. Also returns the offsets
+    /// that the broker received.
     async fn offer(queue: Option<describe::Queue>) -> (Result<Vec<i64>>, Vec<i64>) {
         let asked_for = Arc::new(Mutex::new(Vec::new()));
         let noted = asked_for.clone();
@@ -430,7 +432,7 @@ mod tests {
     async fn only_brokers_that_know_queues_are_asked_to_offer_records_again() {
         let (gone, altered) = offer(Some(describe::Queue::default())).await;
         assert_eq!((gone.unwrap(), altered), (vec![3], vec![3, 9]));
-        // They would set the whole group back.
+        // Other brokers would reset the whole group's offsets.
         let (refused, altered) = offer(None).await;
         let code = refused.unwrap_err().code();
         assert_eq!(code, Some(ErrorCode::UNSUPPORTED_VERSION));

@@ -1,4 +1,4 @@
-//! Groups of Kafka Streams applications (KIP-1071).
+//! Streams groups, used by Kafka Streams applications (KIP-1071).
 
 use super::groups::{GroupDescription, GroupMember, in_order};
 use crate::error::{Error, ErrorCode, Result};
@@ -11,17 +11,17 @@ use tidelog_proto_kafka::streams_group_describe::{
 };
 use tidelog_proto_kafka::{StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
 
-/// A part of an application's topology for one partition of what it reads, at one member.
+/// A Kafka Streams task: one subtopology applied to one input partition.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub struct StreamsTask {
-    /// Which part of the topology.
+    /// The subtopology ID.
     pub subtopology: String,
-    /// Which partition of the topics that it reads.
+    /// The partition index of the subtopology's source topics.
     pub partition: i32,
 }
 
-/// As Kafka Streams names it.
+/// Formats the task ID as Kafka Streams does.
 impl fmt::Display for StreamsTask {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}_{}", self.subtopology, self.partition)
@@ -41,7 +41,7 @@ fn tasks<'a>(ids: impl IntoIterator<Item = &'a TaskIds>) -> Vec<StreamsTask> {
     tasks
 }
 
-/// What the active tasks read.
+/// Returns the input partitions of the active tasks.
 fn partitions(assignment: &Assignment, topology: &[Subtopology]) -> Vec<TopicPartition> {
     let mut partitions = Vec::new();
     for ids in &assignment.active_tasks {
@@ -65,7 +65,7 @@ fn partitions(assignment: &Assignment, topology: &[Subtopology]) -> Vec<TopicPar
 }
 
 /// # Errors
-/// [`ErrorCode::GROUP_ID_NOT_FOUND`] when it is none, or does not exist.
+/// [`ErrorCode::GROUP_ID_NOT_FOUND`] if the group does not exist or is not a streams group.
 pub(super) async fn describe(coordinator: &Coordinator) -> Result<GroupDescription> {
     let build = |_: i16| StreamsGroupDescribeRequest {
         group_ids: vec![coordinator.key()],

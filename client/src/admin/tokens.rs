@@ -1,4 +1,5 @@
-//! Delegation tokens: secrets with an end, by which others act in a user's name (KIP-48).
+//! Delegation tokens: expiring secrets that authenticate their holder as the token's owner
+//! (KIP-48).
 
 use super::{Admin, text};
 use crate::boxed;
@@ -14,20 +15,20 @@ use kafka_protocol::messages::{
 use std::fmt;
 use std::time::Duration;
 
-/// The only type of principals that there is.
+/// The only principal type.
 const USER: &str = "User";
-/// Leaves a time to the cluster; as the time until a token ends it means "at once".
+/// Selects the cluster's default duration. As an expiry period, it means immediately.
 const UNSET_MS: i64 = -1;
 
-/// A delegation token to make.
+/// A delegation token to create.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct NewDelegationToken {
-    /// In whose name it lets act; None: the client's own.
+    /// The user that the token authenticates as. `None` is the client's own user.
     pub owner: Option<String>,
-    /// Users who may renew it beside the owner.
+    /// Users other than the owner who may renew the token.
     pub renewers: Vec<String>,
-    /// After which no renewal helps; None: as long as the cluster allows.
+    /// The lifetime beyond which the token cannot be renewed. `None` is the cluster's maximum.
     pub max_lifetime: Option<Duration>,
 }
 
@@ -35,25 +36,26 @@ pub struct NewDelegationToken {
 #[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DelegationToken {
-    /// Names it; no secret.
+    /// The token ID, which is not secret.
     pub id: String,
     /// The secret.
     pub hmac: Vec<u8>,
-    /// In whose name it lets act.
+    /// The user that the token authenticates as.
     pub owner: String,
-    /// Who has made it.
+    /// The user who created the token.
     pub requester: String,
-    /// Who may renew it beside the owner; not known of one that was just made.
+    /// Users other than the owner who may renew the token. The response to a creation does not
+    /// report them.
     pub renewers: Vec<String>,
-    /// When it was made, in milliseconds since 1970.
+    /// When the token was issued, in milliseconds since the Unix epoch.
     pub issued_ms: i64,
-    /// When it ends unless it is renewed, in milliseconds since 1970.
+    /// When the token expires unless it is renewed, in milliseconds since the Unix epoch.
     pub expires_ms: i64,
-    /// When it ends at the latest, in milliseconds since 1970.
+    /// The end of the token's maximum lifetime, in milliseconds since the Unix epoch.
     pub ends_ms: i64,
 }
 
-/// Without the secret.
+/// Omits the secret.
 impl fmt::Debug for DelegationToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("DelegationToken")
@@ -65,7 +67,7 @@ impl fmt::Debug for DelegationToken {
 }
 
 impl DelegationToken {
-    /// Logs in with it.
+    /// Returns SASL credentials that authenticate with this token.
     pub fn sasl(&self) -> Sasl {
         Sasl::delegation_token(ScramHash::Sha256, &*self.id, &self.hmac)
     }
@@ -78,10 +80,10 @@ fn milliseconds(time: Option<Duration>) -> i64 {
 }
 
 impl Admin {
-    /// Makes a delegation token.
+    /// Creates a delegation token.
     ///
     /// # Errors
-    /// What the cluster says against it, such as
+    /// Fails if the cluster rejects the request, for example with
     /// [`DELEGATION_TOKEN_AUTH_DISABLED`](crate::ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED).
     #[boxed]
     pub async fn create_delegation_token(
@@ -98,14 +100,14 @@ impl Admin {
             .with_owner_principal_name(token.owner.as_deref().map(text))
             .with_renewers(renewers.collect())
             .with_max_lifetime_ms(milliseconds(token.max_lifetime));
-        let what = "make a delegation token";
+        let what = "create a delegation token";
         let made = self.ask_controller(what, &request, |_, response| {
             Error::check(what, response.error_code, None)?;
             Ok(DelegationToken {
                 id: response.token_id.to_string(),
                 hmac: response.hmac.to_vec(),
                 owner: response.principal_name.to_string(),
-                // Older brokers do not tell.
+                // Older brokers do not report the requester.
                 requester: match &*response.token_requester_principal_name {
                     "" => response.principal_name.to_string(),
                     requester => requester.to_owned(),
@@ -119,10 +121,11 @@ impl Admin {
         made.await
     }
 
-    /// The delegation tokens that the client may see: all, or those of some owners.
+    /// Lists the delegation tokens that the client may describe, optionally only those of the given
+    /// owners.
     ///
     /// # Errors
-    /// What the cluster says against it.
+    /// Fails if the cluster rejects the request.
     #[boxed]
     pub async fn describe_delegation_tokens(
         &self,
@@ -160,11 +163,12 @@ impl Admin {
         described.await
     }
 
-    /// Lets a token live on for so long from now, or for as long as the cluster does by itself.
-    /// Returns when it ends, in milliseconds since 1970.
+    /// Renews a token for `period` from now, or for the cluster's default period. Returns the new
+    /// expiry time in milliseconds since the Unix epoch.
     ///
     /// # Errors
-    /// What the cluster says against it: the token may have ended, or belong to another.
+    /// Fails if the cluster rejects the request, for example because the token has expired or
+    /// belongs to another user.
     #[boxed]
     pub async fn renew_delegation_token(
         &self,
@@ -182,11 +186,12 @@ impl Admin {
         renewed.await
     }
 
-    /// Ends a token after so long, or at once. Returns when, in milliseconds since 1970.
+    /// Expires a token after the given delay, or immediately. Returns the expiry time in
+    /// milliseconds since the Unix epoch.
     ///
     /// # Errors
-    /// What the cluster says against it; after a lost connection that there is no such token may
-    /// be the echo of an attempt that succeeded.
+    /// Fails if the cluster rejects the request. After a lost connection, an unknown token may mean
+    /// that an earlier attempt succeeded.
     #[boxed]
     pub async fn expire_delegation_token(
         &self,
@@ -196,7 +201,7 @@ impl Admin {
         let request = ExpireDelegationTokenRequest::default()
             .with_hmac(Bytes::copy_from_slice(hmac))
             .with_expiry_time_period_ms(milliseconds(after));
-        let what = "end the delegation token";
+        let what = "expire the delegation token";
         let ended = self.ask_controller(what, &request, |_, response| {
             Error::check(what, response.error_code, None)?;
             Ok(response.expiry_timestamp_ms)

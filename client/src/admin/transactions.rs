@@ -1,4 +1,4 @@
-//! Transactions: which there are, what they have written to, and their end by force.
+//! Lists, describes and forcibly aborts transactions.
 
 use super::{Admin, text};
 use crate::boxed;
@@ -17,33 +17,35 @@ use kafka_protocol::messages::{
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Which transactions to list: all that every filter lets through. The default lets all through.
+/// Selects the transactions that match every filter. The default matches all.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct TransactionFilters {
-    /// Kafka's names of states, such as `Ongoing`; any when empty.
+    /// Kafka's state names, such as `Ongoing`. Empty matches any state.
     pub states: Vec<String>,
-    /// Producer ids; any when empty.
+    /// Producer IDs. Empty matches any producer.
     pub producer_ids: Vec<i64>,
-    /// Only what has been open for longer. Asks for Kafka 3.8 or later.
+    /// Matches only transactions that have been open for longer than this. Requires Kafka 3.8 or
+    /// later.
     pub longer_than: Option<Duration>,
-    /// A regular expression (RE2) for the whole id. Asks for Kafka 4.1 or later.
+    /// A regular expression (RE2) that must match the whole transactional ID. Requires Kafka 4.1 or
+    /// later.
     pub pattern: Option<String>,
 }
 
-/// States of a transaction that is open, or whose end is not everywhere yet.
+/// The states of a transaction that is open or whose markers are still being written.
 const OPEN: [&str; 3] = ["Ongoing", "PrepareAbort", "PrepareCommit"];
-/// States of an id without such a transaction.
+/// The states of a transactional ID with no such transaction.
 const IDLE: [&str; 4] = ["CompleteAbort", "CompleteCommit", "Dead", "Empty"];
 
 impl TransactionFilters {
-    /// None when nothing can be let through.
+    /// Returns `None` if the filters cannot match anything.
     fn request(&self) -> Option<ListTransactionsRequest> {
         let ids = self.producer_ids.iter().map(|&id| ProducerId(id));
         let longer_than = self.longer_than.map(|t| t.as_millis().try_into());
         let mut states: Vec<&str> = self.states.iter().map(String::as_str).collect();
         if longer_than.is_some() {
-            // Brokers go by when the last transaction began, whatever has become of it.
+            // Brokers filter by the start time of the last transaction, even if it has ended.
             if states.is_empty() {
                 states.extend(OPEN);
             } else {
@@ -62,43 +64,44 @@ impl TransactionFilters {
     }
 }
 
-/// A transactional id as its coordinator lists it.
+/// A transactional ID as listed by its coordinator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TransactionListing {
-    /// The transactional id.
+    /// The transactional ID.
     pub transactional_id: String,
-    /// The producer that has it.
+    /// The ID of the producer that owns the transactional ID.
     pub producer_id: i64,
-    /// Kafka's name of its state, such as `Ongoing` or `CompleteCommit`.
+    /// Kafka's name for the transaction's state, such as `Ongoing` or `CompleteCommit`.
     pub state: String,
 }
 
-/// The current or last transaction of a transactional id.
+/// The current or last transaction of a transactional ID.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TransactionDescription {
-    /// The transactional id.
+    /// The transactional ID.
     pub transactional_id: String,
-    /// Kafka's name of its state.
+    /// Kafka's name for the transaction's state.
     pub state: String,
-    /// The producer that has it.
+    /// The ID of the producer that owns the transactional ID.
     pub producer_id: i64,
-    /// How often the id was taken over, or a transaction ended.
+    /// The producer epoch, which increases when a producer takes over the ID or a transaction ends.
     pub producer_epoch: i16,
-    /// After so many milliseconds the coordinator aborts it.
+    /// The time in milliseconds after which the coordinator aborts the transaction.
     pub timeout_ms: i32,
-    /// When it began, in milliseconds since 1970; None when none is open.
+    /// The start time in milliseconds since the Unix epoch, or `None` if no transaction is open.
     pub started_ms: Option<i64>,
-    /// What it has written to so far.
+    /// The partitions that the transaction has written to so far.
     pub partitions: Vec<TopicPartition>,
 }
 
 impl Admin {
-    /// The transactional ids of the cluster that `filters` let through, by name.
+    /// Lists the transactional IDs that match `filters`, sorted.
     ///
     /// # Errors
-    /// When a broker cannot be asked, does not know a filter, or a state or pattern is none.
+    /// Fails if a broker cannot be reached or does not support a filter, or if a state or the
+    /// pattern is invalid.
     #[boxed]
     pub async fn list_transactions(
         &self,
@@ -121,7 +124,7 @@ impl Admin {
                     match response.unknown_state_filters.first() {
                         Some(state) => Err(Error::Config {
                             setting: "states",
-                            reason: format!("{state} is no state of a transaction"),
+                            reason: format!("{state} is not a transaction state"),
                         }),
                         None => Ok(response),
                     }
@@ -144,10 +147,10 @@ impl Admin {
         Ok(listings.into_values().collect())
     }
 
-    /// The current or last transaction of an id.
+    /// Describes the current or last transaction of a transactional ID.
     ///
     /// # Errors
-    /// When there is no such id, or its coordinator cannot be asked.
+    /// Fails if the ID does not exist or its coordinator cannot be reached.
     #[boxed]
     pub async fn describe_transaction(&self, id: &str) -> Result<TransactionDescription> {
         let coordinator = Coordinator::new(self.cluster.clone(), Kind::Transaction, id);
@@ -180,14 +183,14 @@ impl Admin {
         })
     }
 
-    /// Aborts what the producer of a transactional id has open, waits until that is done, and
-    /// fences the producer: whatever it sends from now on is refused.
+    /// Aborts the open transaction of a transactional ID, waits for the abort to complete, and
+    /// fences the producer so that its further requests are rejected.
     ///
     /// # Errors
-    /// When there is no such id, or its coordinator cannot be asked.
+    /// Fails if the ID does not exist or its coordinator cannot be reached.
     #[boxed]
     pub async fn fence_producer(&self, id: &str) -> Result<()> {
-        // An id that nobody has would be made.
+        // InitProducerId would create an ID that does not exist.
         let known = self.describe_transaction(id).await?;
         let coordinator = Coordinator::new(self.cluster.clone(), Kind::Transaction, id);
         let build = |_: i16| {
@@ -205,13 +208,15 @@ impl Admin {
         fenced.await.map(drop)
     }
 
-    /// Ends, in one partition, a transaction that its coordinator does not know (any more) and that
-    /// holds the last stable offset there: the one that begins at `start`, as
-    /// [`Admin::describe_producers`] tells. Of a transaction that is alive this would lose records
-    /// of that partition: see [`Admin::fence_producer`] for those. Returns the producer id.
+    /// Aborts a hanging transaction in one partition: a transaction that its coordinator no longer
+    /// knows and that holds back the last stable offset. `start` is its first offset, as reported
+    /// by [`Admin::describe_producers`]. Returns the producer ID.
+    ///
+    /// Aborting a live transaction this way loses its records in this partition; use
+    /// [`Admin::fence_producer`] instead.
     ///
     /// # Errors
-    /// When no transaction begins there, or the partition's leader cannot be asked.
+    /// Fails if no transaction starts at `start` or the partition's leader cannot be reached.
     #[boxed]
     pub async fn abort_hanging(&self, partition: &TopicPartition, start: i64) -> Result<i64> {
         let producers = self.describe_producers(partition).await?;

@@ -1,5 +1,4 @@
-//! Users that log in by SCRAM. Their passwords do not leave this machine: a cluster gets what a
-//! password was salted to.
+//! SCRAM users. Only the salted password is sent to the cluster, never the password itself.
 
 use super::{Admin, text};
 use crate::boxed;
@@ -13,19 +12,20 @@ use kafka_protocol::messages::{
     AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest,
 };
 
-/// How a password is kept, and so by which mechanism its user can log in.
+/// The parameters of a stored SCRAM credential, which determine the mechanism that its user can
+/// authenticate with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ScramCredential {
-    /// The hash of the mechanism.
+    /// The mechanism's hash function.
     pub hash: ScramHash,
-    /// How much work it is to try a password, for who has stolen the keys and at each login.
-    /// Kafka takes 4096 to 16384.
+    /// The iteration count, which sets the cost of each authentication and of each offline password
+    /// guess. Kafka accepts 4096 to 16384.
     pub iterations: u32,
 }
 
 impl ScramCredential {
-    /// With as many iterations as Kafka's own tools take.
+    /// Uses the same iteration count as Kafka's tools.
     pub fn new(hash: ScramHash) -> ScramCredential {
         ScramCredential {
             hash,
@@ -41,13 +41,13 @@ impl ScramCredential {
     }
 }
 
-/// A user that has a password.
+/// A user with SCRAM credentials.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ScramUser {
-    /// As in `User:NAME`.
+    /// The user name, without the `User:` prefix.
     pub name: String,
-    /// One for each mechanism.
+    /// One credential per mechanism.
     pub credentials: Vec<ScramCredential>,
 }
 
@@ -58,7 +58,7 @@ pub(super) fn number(hash: ScramHash) -> i8 {
     }
 }
 
-/// None for mechanisms that this client does not speak.
+/// Returns `None` for mechanisms that this client does not support.
 pub(super) fn hash(number: i8) -> Option<ScramHash> {
     [ScramHash::Sha256, ScramHash::Sha512]
         .into_iter()
@@ -66,10 +66,11 @@ pub(super) fn hash(number: i8) -> Option<ScramHash> {
 }
 
 impl Admin {
-    /// Users that have a password, by name: all, or those named that there are.
+    /// Lists the users with SCRAM credentials, sorted by name: all of them, or those in `names`
+    /// that exist.
     ///
     /// # Errors
-    /// What the cluster says against it.
+    /// Fails if the cluster rejects the request.
     #[boxed]
     pub async fn describe_users(&self, names: Option<&[String]>) -> Result<Vec<ScramUser>> {
         if names.is_some_and(<[String]>::is_empty) {
@@ -77,8 +78,8 @@ impl Admin {
         }
         let names = names.unwrap_or_default().iter();
         let users = names.map(|name| UserName::default().with_name(text(name)));
-        // None at all means everybody. Null does, too, but Apache Kafka fails to refuse that, and
-        // does not answer.
+        // An empty list selects all users. So does null, but Apache Kafka never responds when it
+        // should reject a request with null.
         let users = Some(users.collect());
         let request = DescribeUserScramCredentialsRequest::default().with_users(users);
         let what = "list the users";
@@ -108,11 +109,12 @@ impl Admin {
         described.await
     }
 
-    /// Gives a user a password for one mechanism, in place of the one it had for it; makes the user
-    /// if there is none. Connections that are open stay so.
+    /// Sets or replaces a user's password for one mechanism, creating the user if necessary. Open
+    /// connections stay open.
     ///
     /// # Errors
-    /// What the cluster says against it, such as [`ErrorCode::UNACCEPTABLE_CREDENTIAL`].
+    /// Fails if the cluster rejects the request, for example with
+    /// [`ErrorCode::UNACCEPTABLE_CREDENTIAL`].
     #[boxed]
     pub async fn set_password(
         &self,
@@ -137,12 +139,12 @@ impl Admin {
         self.alter_user(what, &request).await
     }
 
-    /// Takes a user's password for one mechanism away; a user without any cannot authenticate, and
-    /// Tidelog's brokers close its connections.
+    /// Deletes a user's password for one mechanism. A user without any password cannot
+    /// authenticate, and Tidelog brokers close that user's connections.
     ///
     /// # Errors
-    /// [`ErrorCode::RESOURCE_NOT_FOUND`] when there is none; after a lost connection that may be
-    /// the echo of an attempt that succeeded.
+    /// [`ErrorCode::RESOURCE_NOT_FOUND`] if there is no such password. After a lost connection,
+    /// this may mean that an earlier attempt succeeded.
     #[boxed]
     pub async fn delete_password(&self, user: &str, hash: ScramHash) -> Result<()> {
         let deletion = ScramCredentialDeletion::default()
@@ -213,7 +215,7 @@ mod tests {
             let metadata = asked.with(|_: MetadataRequest| mock::cluster("t", &[]));
             altered.or(described).or(metadata)
         });
-        // Salting takes its time where tests are not optimised.
+        // Salting is slow in unoptimized test builds.
         let client = client.with_call_timeout(std::time::Duration::from_secs(9));
         let admin = Admin::new(client).await.unwrap();
         let credential = ScramCredential::new(ScramHash::Sha512).with_iterations(5000);
