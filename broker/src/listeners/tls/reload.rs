@@ -12,9 +12,9 @@ pub struct Reloader {
     /// With the passwords that last opened the stores.
     settings: TlsSettings,
     in_use: Stores,
-    /// What the previous check read.
+    /// The contents read by the previous check.
     seen: Snapshot,
-    /// What was last loaded, successfully or not.
+    /// The contents last loaded, successfully or not.
     tried: Snapshot,
     has_failed: bool,
     /// When unchanged files may give another result, in seconds since 1970.
