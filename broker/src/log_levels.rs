@@ -1,18 +1,18 @@
-//! How much this process logs, and changing that while it runs. Loggers are the targets of
-//! `tracing`: modules by their paths, each with all that is under it.
+//! Log levels of this process, adjustable at runtime. Loggers are `tracing` targets: module paths,
+//! each including its submodules.
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use tracing::level_filters::LevelFilter;
 
-/// Kafka's name of the logger above all others.
+/// Kafka's name for the root logger.
 pub const ROOT: &str = "root";
 
-/// Those that are there before anybody names another one below them.
+/// The loggers that are always listed. Loggers below them can be added by name.
 const LOGGERS: &[&str] = &[
     ROOT,
-    // Nothing logs by it, but settings may name it.
+    // Unused, but existing settings may name it.
     "openraft",
     "tidelog",
     "tidelog_broker",
@@ -25,8 +25,8 @@ const LOGGERS: &[&str] = &[
     "tidelog_storage",
 ];
 
-/// Names that loggers have, and the modules that they stand for. A name stays when its module
-/// moves: people have it in their settings.
+/// Logger names and the modules that they map to. A name is kept when its module moves, because
+/// users have it in their settings.
 const MODULES: &[(&str, &[&str])] = &[
     (
         "tidelog_broker::balance",
@@ -63,7 +63,7 @@ const MODULES: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// A filter of `tracing`'s syntax with the modules that its loggers stand for.
+/// Rewrites a `tracing` filter, replacing logger names with the modules that they map to.
 pub fn with_modules(filter: &str) -> String {
     let parts = filter.split(',').map(|part| {
         let (logger, level) = part.split_at(part.find('=').unwrap_or(part.len()));
@@ -81,33 +81,33 @@ pub fn with_modules(filter: &str) -> String {
     parts.collect::<Vec<_>>().join(",")
 }
 
-/// Makes a filter of `tracing`'s syntax the one that holds.
+/// Installs a `tracing` filter.
 type Apply = dyn Fn(&str) -> Result<(), String> + Send + Sync;
 
 /// The levels of all loggers.
 pub struct LogLevels {
-    /// What the process began with.
+    /// The filter that the process started with.
     filter: String,
-    /// What was set since, by logger.
+    /// Levels changed since startup, by logger.
     set: Mutex<BTreeMap<String, LevelFilter>>,
     apply: Box<Apply>,
 }
 
-/// A process has one log, whoever else is in it.
+/// Logging is process-wide, even if the process runs several brokers.
 static OF_PROCESS: OnceLock<LogLevels> = OnceLock::new();
 
-/// Lets the levels of this process be changed; for its beginning.
+/// Makes the log levels of this process adjustable. Call it at startup.
 pub fn install(levels: LogLevels) {
     let _ = OF_PROCESS.set(levels);
 }
 
-/// The levels of this process, if they can be told and changed.
+/// The log levels of this process, if they are adjustable.
 pub fn of_process() -> Option<&'static LogLevels> {
     OF_PROCESS.get()
 }
 
 impl LogLevels {
-    /// `filter` is in force, and `apply` replaces it.
+    /// `filter` is the active filter, and `apply` replaces it.
     pub fn new(
         filter: &str,
         apply: impl Fn(&str) -> Result<(), String> + Send + Sync + 'static,
@@ -119,7 +119,7 @@ impl LogLevels {
         }
     }
 
-    /// Whether there is such a logger, or could be.
+    /// Whether `logger` is a known logger or a path below one.
     pub fn exists(logger: &str) -> bool {
         let is_path = |c: char| c.is_ascii_alphanumeric() || "_:".contains(c);
         let is_below = |known: &&str| match logger.strip_prefix(known) {
@@ -130,7 +130,7 @@ impl LogLevels {
         logger.chars().all(is_path) && LOGGERS.iter().any(is_below)
     }
 
-    /// Every logger with the level that holds for it.
+    /// Lists every logger with its effective level.
     pub fn all(&self) -> Vec<(String, LevelFilter)> {
         let set = self.set.lock();
         let mut levels = levels_of(&self.filter);
@@ -140,7 +140,7 @@ impl LogLevels {
         loggers.sort();
         loggers.dedup();
         let level_of = |logger: String| {
-            // The longest beginning of a name counts, as in `tracing`.
+            // The longest matching prefix wins, as in `tracing`.
             let above = levels
                 .iter()
                 .filter(|(l, _)| logger.starts_with(l.as_str()));
@@ -152,10 +152,10 @@ impl LogLevels {
         loggers.into_iter().map(level_of).collect()
     }
 
-    /// Sets levels; `None`: back to what the logger had at the start.
+    /// Sets levels. `None` restores a logger's initial level.
     ///
     /// # Errors
-    /// Why there is no such filter. Nothing has changed then.
+    /// Fails if the resulting filter is invalid. No level is changed.
     pub fn change(
         &self,
         changes: impl IntoIterator<Item = (String, Option<LevelFilter>)>,
@@ -171,7 +171,7 @@ impl LogLevels {
         let mut filter = self.filter.clone();
         for (logger, level) in &next {
             let level = level.to_string().to_lowercase();
-            // Of two of the same logger the later one counts.
+            // The last directive for a logger wins.
             filter += &match logger.as_str() {
                 ROOT => format!(",{level}"),
                 logger => format!(",{logger}={level}"),
@@ -183,7 +183,7 @@ impl LogLevels {
     }
 }
 
-/// The levels that a filter gives to whole loggers; what it says of spans is left out.
+/// Parses the logger levels of a filter, ignoring span directives.
 fn levels_of(filter: &str) -> BTreeMap<String, LevelFilter> {
     let parts = filter.split(',').map(str::trim);
     let parts = parts.filter(|part| !part.is_empty() && !part.contains('['));
@@ -245,14 +245,12 @@ mod tests {
 
         let refused = levels.change([("tidelog".to_owned(), Some(LevelFilter::TRACE))]);
         assert_eq!(refused, Err("not that much".to_owned()));
-        levels
-            .change([(deep.to_owned(), None)])
-            .expect("taken back");
+        levels.change([(deep.to_owned(), None)]).expect("reset");
         assert_eq!(level(&levels, deep), None);
         assert_eq!(level(&levels, ROOT), Some(LevelFilter::ERROR));
     }
 
-    /// Names are as old as the first release; a filter has to find what is logged today.
+    /// Logger names date from the first release and must match today's modules.
     #[test]
     fn names_stand_for_modules_wherever_they_are() {
         for (filter, modules) in [

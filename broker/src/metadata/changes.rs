@@ -1,4 +1,4 @@
-//! How request handlers change metadata: check, propose, wait.
+//! Metadata changes for request handlers: validate, propose, wait.
 
 use super::command::{
     AllocateProducerIds, AlterConfigs, AlterGroupConfigs, AlterReassignments, Command,
@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 use tidelog_replication::{BrokerId, ProposeError};
 use uuid::Uuid;
 
-/// An error for a client: Kafka's code and a text.
+/// An error for a client: a Kafka error code and a message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refused {
     pub error: ResponseError,
@@ -36,7 +36,7 @@ impl Refused {
     }
 }
 
-/// A topic to be created, as a client asks for it.
+/// A topic to create, as requested by a client.
 #[derive(Debug, Clone, Default)]
 pub struct NewTopic {
     pub name: String,
@@ -44,21 +44,21 @@ pub struct NewTopic {
     pub partitions: Option<i32>,
     /// None: `default.replication.factor`.
     pub replication_factor: Option<i16>,
-    /// Replicas of each partition in order; overrides the two above.
+    /// The replicas of each partition, in order. Overrides the two fields above.
     pub assignments: Option<Vec<Vec<BrokerId>>>,
     pub configs: BTreeMap<String, String>,
 }
 
-/// Kafka's name for the metadata, by which DescribeQuorum asks for them. No topic can have it.
+/// Kafka's name for the metadata log, as used by DescribeQuorum. No topic can have it.
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
 
-/// How long a refusal may wait for what the metadata leader knows.
+/// How long to wait for the metadata leader before returning an error.
 pub const CATCH_UP_LIMIT: Duration = Duration::from_secs(5);
 
-/// What `attempt`, which begins with the metadata here, comes to. A refusal that depends on them is
-/// only given once they are those of the metadata leader, as Kafka's controller would give it: this
-/// broker may not have heard yet that a topic is gone, that one is there, or that a name stands for
-/// another one.
+/// Runs `attempt` on the local metadata. If it fails with an error that depends on the metadata,
+/// catches up with the metadata leader and runs it again, so that the error matches what Kafka's
+/// controller would return. This broker may not have learned yet that a topic was created, deleted
+/// or recreated.
 pub async fn judged_by_current<T, F: Future<Output = Result<T, Refused>>>(
     cluster: &Cluster,
     attempt: impl Fn() -> F,
@@ -72,7 +72,7 @@ pub async fn judged_by_current<T, F: Future<Output = Result<T, Refused>>>(
         Err(_) => Err(Refused::new(
             ResponseError::NotController,
             format!(
-                "The controller could not be asked whether this is still so; try again. {}",
+                "The controller could not be reached to confirm this error; try again. {}",
                 refused.message
             ),
         )),
@@ -92,15 +92,15 @@ fn depends_on_metadata(error: ResponseError) -> bool {
     )
 }
 
-/// Proposes a command and turns a refusal into an error for the client.
+/// Proposes a command and converts a rejection into an error for the client.
 pub async fn propose(cluster: &Cluster, command: Command) -> Result<Reply, Refused> {
-    // Checked when it is applied as well; but brokers that do not know it cannot even take it.
+    // Also checked at apply time, but brokers that do not know the command cannot even accept it.
     version::check(&cluster.metadata.load(), &command)
         .map_err(|missing| Refused::new(ResponseError::UnsupportedVersion, missing))?;
     propose_as(cluster, Envelope::of(command)).await
 }
 
-/// As [`propose`], for a command that may be used whatever the version in use.
+/// As [`propose`], without checking the `metadata.version` in use.
 pub async fn propose_as(cluster: &Cluster, envelope: Envelope) -> Result<Reply, Refused> {
     let versioned = envelope.version > version::FIRST;
     let reply = cluster
@@ -110,14 +110,14 @@ pub async fn propose_as(cluster: &Cluster, envelope: Envelope) -> Result<Reply, 
         .map_err(|error| match error {
             ProposeError::NotLeader { .. } => Refused::new(
                 ResponseError::NotController,
-                "the metadata group has no leader at the moment",
+                "the metadata group currently has no leader",
             ),
             other => Refused::new(ResponseError::RequestTimedOut, other.to_string()),
         })?;
     let reply = Reply::decode(&reply[..]).map_err(|e| {
         Refused::new(
             ResponseError::UnknownServerError,
-            format!("metadata reply: {e}"),
+            format!("cannot decode metadata reply: {e}"),
         )
     })?;
     match refused_as(reply.refusal()) {
@@ -148,7 +148,7 @@ fn refused_as(refusal: Refusal) -> Option<ResponseError> {
     })
 }
 
-/// Begins, changes or, with an empty target, cancels moves of partitions; the outcome of each.
+/// Starts, changes or, with an empty target, cancels reassignments. Returns the result for each.
 pub async fn alter_reassignments(
     cluster: &Cluster,
     changes: Vec<ReassignmentChange>,
@@ -166,7 +166,7 @@ pub async fn alter_reassignments(
     Ok(outcomes.collect())
 }
 
-/// Forgets a broker that has no replicas; its process ends, and its id is never used again.
+/// Unregisters a broker that has no replicas. Its process exits, and its id is never reused.
 pub async fn unregister_broker(cluster: &Cluster, id: BrokerId) -> Result<(), Refused> {
     let command = Command::UnregisterBroker(UnregisterBroker { id: id.0 });
     propose(cluster, command).await.map(|_| ())
@@ -237,7 +237,7 @@ pub fn plan_topic(
                 .map_err(|m| Refused::new(ResponseError::InvalidReplicationFactor, m))?
         }
     };
-    // Without its topics of its own a cluster would do little.
+    // Internal topics are exempt from the limit, because the cluster needs them.
     if !is_internal(&new.name) {
         check_room(cluster, &image, &sets, ahead)?;
     }
@@ -268,7 +268,7 @@ fn check_count(cluster: &Cluster, count: i32) -> Result<(), Refused> {
     if count > most {
         return Err(Refused::new(
             ResponseError::InvalidPartitions,
-            format!("{count} partitions are more than max.topic.partitions = {most}"),
+            format!("{count} partitions exceed max.topic.partitions = {most}"),
         ));
     }
     Ok(())
@@ -301,7 +301,7 @@ fn check_assignments(brokers: &[BrokerId], sets: &[Vec<BrokerId>]) -> Result<(),
             }
             if set[..i].contains(id) {
                 return Err(invalid(format!(
-                    "partition {partition} names broker {id} twice"
+                    "partition {partition} lists broker {id} twice"
                 )));
             }
         }
@@ -320,8 +320,8 @@ pub async fn create_topic(
     Ok(topic)
 }
 
-/// The same, for who creates others at the same time, and [waits](wait_for_leaders) for the leaders
-/// of all of them.
+/// Creates a topic without waiting for leaders. The caller creates several at once and then
+/// [waits](wait_for_leaders) for all of them.
 pub async fn begin_topic(
     cluster: &Cluster,
     new: &NewTopic,
@@ -333,22 +333,22 @@ pub async fn begin_topic(
     topic.ok_or_else(|| {
         Refused::new(
             ResponseError::UnknownTopicOrPartition,
-            "the topic was deleted again",
+            "the topic was deleted right after its creation",
         )
     })
 }
 
 /// How long a request with this `timeout_ms` waits for the leaders of new partitions. The response
-/// must arrive before the client gives up: a retry would be told that the topic exists already.
+/// must arrive before the client times out, because a retry would fail with TOPIC_ALREADY_EXISTS.
 pub fn leader_wait_limit(timeout_ms: i32) -> Duration {
     const LIMIT_MAX: Duration = Duration::from_secs(60);
     let timeout = Duration::from_millis(timeout_ms.max(0) as u64);
     (timeout * 3 / 4).min(LIMIT_MAX)
 }
 
-/// Waits until the partitions from `first` on have leaders. A creation is committed whether or not
-/// this succeeds: clients retry on LEADER_NOT_AVAILABLE. A partition without a majority of living
-/// replicas cannot elect a leader, and is not waited for.
+/// Waits until the partitions from `first` on have leaders. The creation is committed regardless:
+/// clients retry on LEADER_NOT_AVAILABLE. A partition without a majority of live replicas cannot
+/// elect a leader and is skipped.
 pub async fn wait_for_leaders(cluster: &Cluster, topic: &Topic, first: usize, limit: Duration) {
     let deadline = Instant::now() + limit;
     let mut changes = cluster.node.watch_leaders();
@@ -361,14 +361,14 @@ pub async fn wait_for_leaders(cluster: &Cluster, topic: &Topic, first: usize, li
         };
         partitions.iter().take_while(is_led).count()
     };
-    // Thousands of partitions get their leaders one by one: at each change only the first one is
-    // looked at that had none.
+    // Thousands of partitions elect leaders one by one, so each pass resumes at the first partition
+    // that had none.
     let mut led = 0;
     loop {
         changes.borrow_and_update();
         led += count_led(&new[led..]);
         if led == new.len() {
-            // One may have lost its leader since it was looked at.
+            // A partition may have lost its leader since it was checked.
             led = count_led(new);
         }
         let left = deadline.saturating_duration_since(Instant::now());
@@ -387,8 +387,7 @@ pub async fn delete_topic(cluster: &Cluster, id: Uuid) -> Result<(), Refused> {
     propose(cluster, command).await.map(|_| ())
 }
 
-/// Checks a topic that is to have `count` partitions, and places the replicas of those that are
-/// new.
+/// Validates growing a topic to `count` partitions, and places the replicas of the new ones.
 fn plan_partitions(
     cluster: &Cluster,
     name: &str,
@@ -440,7 +439,7 @@ fn plan_partitions(
     Ok((topic, sets))
 }
 
-/// Grows a topic to `count` partitions; with `validate_only` only says whether it could.
+/// Grows a topic to `count` partitions. With `validate_only`, only validates the request.
 pub async fn create_partitions(
     cluster: &Cluster,
     name: &str,
@@ -491,7 +490,7 @@ pub async fn alter_configs(
     propose(cluster, command).await.map(|_| ())
 }
 
-/// Sets or, with `None`, takes back configs of a consumer group.
+/// Sets or, with `None`, deletes configs of a consumer group.
 pub async fn alter_group_configs(
     cluster: &Cluster,
     group: String,
@@ -507,7 +506,7 @@ pub async fn alter_group_configs(
     propose(cluster, command).await.map(|_| ())
 }
 
-/// Producer ids this broker may hand out.
+/// The block of producer ids that this broker can assign.
 #[derive(Default)]
 pub struct ProducerIds {
     block: tokio::sync::Mutex<std::ops::Range<i64>>,
@@ -516,7 +515,7 @@ pub struct ProducerIds {
 impl ProducerIds {
     const BLOCK: u32 = 1000;
 
-    /// A producer id never given out before.
+    /// Returns a producer id that has never been assigned.
     pub async fn next(&self, cluster: &Cluster) -> Result<i64, Refused> {
         let mut block = self.block.lock().await;
         if block.is_empty() {

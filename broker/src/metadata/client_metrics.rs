@@ -1,9 +1,9 @@
-//! Subscriptions to the metrics of clients, as the metadata have them.
+//! Client metrics subscriptions as stored in the metadata.
 //!
-//! Their settings are configs of a broker that cannot exist, by names that no setting of a broker
-//! has. The builds from before there were subscriptions keep such configs, in commands as in
-//! snapshots, and never look at them. So subscriptions need no `metadata.version`: they can be made
-//! while a cluster is upgraded, and outlast a broker that goes back to its old build.
+//! Their settings are stored as configs of a broker id that cannot exist, under names that no
+//! broker setting has. Builds without subscriptions preserve such configs in commands and snapshots
+//! and ignore them. Subscriptions therefore need no `metadata.version`: they can be created during
+//! an upgrade and survive the rollback of a broker.
 
 use super::MetadataImage;
 use super::changes::{Refused, alter_configs};
@@ -11,24 +11,24 @@ use crate::cluster::Cluster;
 use std::collections::BTreeMap;
 use tidelog_replication::BrokerId;
 
-/// No broker has a negative id. The number is Kafka's for this type of resource.
+/// No broker has a negative id. 16 is Kafka's code for this resource type.
 const KEEPER: BrokerId = BrokerId(-16);
 
 /// Settings of a subscription.
 pub type Settings = BTreeMap<String, String>;
 
 impl MetadataImage {
-    /// The settings of all subscriptions as they are kept, by `SETTING/SUBSCRIPTION`: enough to see
-    /// whether one has changed.
+    /// The stored settings of all subscriptions, keyed by `SETTING/SUBSCRIPTION`. Sufficient to
+    /// detect a change.
     pub fn kept_client_metrics(&self) -> Option<&Settings> {
         self.broker_configs.get(&Some(KEEPER))
     }
 
-    /// The subscriptions, by name. One is there as long as any of its settings is set.
+    /// The subscriptions by name. A subscription exists while any of its settings is set.
     pub fn client_metrics(&self) -> BTreeMap<String, Settings> {
         let mut all: BTreeMap<String, Settings> = BTreeMap::new();
         for (key, value) in self.kept_client_metrics().into_iter().flatten() {
-            // The name of a subscription may have a slash as well.
+            // A subscription name may itself contain a slash.
             if let Some((setting, name)) = key.split_once('/') {
                 let settings = all.entry(name.to_owned()).or_default();
                 settings.insert(setting.to_owned(), value.clone());
@@ -38,7 +38,7 @@ impl MetadataImage {
     }
 }
 
-/// Sets or, with `None`, takes back settings of a subscription.
+/// Sets or, with `None`, deletes settings of a subscription.
 pub async fn alter(
     cluster: &Cluster,
     name: &str,
@@ -56,7 +56,7 @@ pub mod tests {
     use crate::metadata::machine::apply;
     use crate::metadata::version::FIRST;
 
-    /// Sets or takes back `SETTING/SUBSCRIPTION`.
+    /// Sets or deletes `SETTING/SUBSCRIPTION`.
     pub fn set(image: &mut MetadataImage, key: &str, value: Option<&str>) {
         let command = Command::AlterConfigs(AlterConfigs {
             topic: None,
@@ -66,7 +66,7 @@ pub mod tests {
                 value: value.map(str::to_owned),
             }],
         });
-        assert_eq!(command.version(), FIRST, "older builds take it");
+        assert_eq!(command.version(), FIRST, "older builds accept the command");
         assert_eq!(apply(image, Envelope::of(command)).refusal, 0);
     }
 

@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 #[derive(Clone, PartialEq, Message)]
 pub struct Envelope {
-    /// The `metadata.version` that a build must know to apply the command.
+    /// The `metadata.version` that a build must support to apply the command.
     #[prost(uint32, tag = "1")]
     pub version: u32,
     #[prost(
@@ -91,15 +91,15 @@ pub struct RegisterBroker {
     /// Becomes the cluster's id if it has none.
     #[prost(string, tag = "7")]
     pub cluster_id: String,
-    /// What it knows; empty from builds that do not tell.
+    /// The supported feature levels. Empty for builds that do not report them.
     #[prost(message, repeated, tag = "24")]
     pub features: Vec<FeatureRange>,
-    /// Where clients of each listener reach it; of the first one, `host` and `port` say so, too.
+    /// The advertised address of each listener. `host` and `port` repeat the first.
     #[prost(message, repeated, tag = "25")]
     pub endpoints: Vec<EndpointRecord>,
 }
 
-/// Where clients of a listener reach a broker.
+/// The advertised address of a broker's listener.
 #[derive(Clone, PartialEq, Message)]
 pub struct EndpointRecord {
     #[prost(string, tag = "1")]
@@ -110,7 +110,7 @@ pub struct EndpointRecord {
     pub port: u32,
 }
 
-/// The levels of a feature that a broker knows, inclusive.
+/// The inclusive range of a feature's levels that a broker supports.
 #[derive(Clone, PartialEq, Message)]
 pub struct FeatureRange {
     #[prost(string, tag = "1")]
@@ -121,15 +121,15 @@ pub struct FeatureRange {
     pub max: i32,
 }
 
-/// Sets the levels of features, all or none.
+/// Sets feature levels atomically.
 #[derive(Clone, PartialEq, Message)]
 pub struct UpdateFeatures {
     #[prost(message, repeated, tag = "1")]
     pub updates: Vec<FeatureUpdate>,
     #[prost(bool, tag = "2")]
     pub validate_only: bool,
-    /// Brokers whose builds know the new `metadata.version`, as their hellos say. From its second
-    /// version on the metadata themselves have what each broker knows.
+    /// Brokers whose peer handshake shows support for the new `metadata.version`. From version 2
+    /// on, the metadata records what each broker supports.
     #[prost(int32, repeated, tag = "3")]
     pub asked: Vec<i32>,
 }
@@ -151,10 +151,10 @@ pub struct Replicas {
     /// Set at apply; 0 in a proposal.
     #[prost(uint64, tag = "2")]
     pub group: u64,
-    /// Set while the partition moves.
+    /// Set during a reassignment.
     #[prost(message, optional, tag = "3")]
     pub reassignment: Option<ReassignmentRecord>,
-    /// Replicas that were added later; the others are the founders.
+    /// Replicas that were added later. The others are the founders.
     #[prost(int32, repeated, tag = "4")]
     pub added: Vec<i32>,
 }
@@ -194,7 +194,7 @@ pub struct DeleteTopic {
 pub struct CreatePartitions {
     #[prost(bytes = "vec", tag = "1")]
     pub topic_id: Vec<u8>,
-    /// How many there are now: two racing requests do not both grow the topic.
+    /// The current partition count, so that two racing requests do not both grow the topic.
     #[prost(uint32, tag = "2")]
     pub from_count: u32,
     #[prost(message, repeated, tag = "3")]
@@ -205,12 +205,13 @@ pub struct CreatePartitions {
 pub struct ConfigChange {
     #[prost(string, tag = "1")]
     pub name: String,
-    /// None: back to the default.
+    /// `None` restores the default.
     #[prost(string, optional, tag = "2")]
     pub value: Option<String>,
 }
 
-/// Of a topic when `topic` is set, otherwise of a broker, or of all brokers without `broker`.
+/// Changes configs of a topic if `topic` is set, otherwise of `broker`, or of all brokers if
+/// neither is set.
 #[derive(Clone, PartialEq, Message)]
 pub struct AlterConfigs {
     #[prost(string, optional, tag = "1")]
@@ -221,7 +222,7 @@ pub struct AlterConfigs {
     pub changes: Vec<ConfigChange>,
 }
 
-/// Of a consumer group.
+/// Changes configs of a consumer group.
 #[derive(Clone, PartialEq, Message)]
 pub struct AlterGroupConfigs {
     #[prost(string, tag = "1")]
@@ -236,12 +237,12 @@ pub struct AllocateProducerIds {
     pub count: u32,
 }
 
-/// Begins, changes or cancels moves of partitions. Each is accepted or refused by itself.
+/// Starts, changes or cancels reassignments. Each change has its own outcome.
 #[derive(Clone, PartialEq, Message)]
 pub struct AlterReassignments {
     #[prost(message, repeated, tag = "1")]
     pub changes: Vec<ReassignmentChange>,
-    /// Whether a target may have another number of replicas than the partition has.
+    /// Whether a target may change the replication factor.
     #[prost(bool, tag = "2")]
     pub factor_may_change: bool,
 }
@@ -252,13 +253,13 @@ pub struct ReassignmentChange {
     pub topic_id: Vec<u8>,
     #[prost(int32, tag = "2")]
     pub partition: i32,
-    /// In preference order; empty to go back to where it was.
+    /// In preference order. Empty cancels the reassignment.
     #[prost(int32, repeated, tag = "3")]
     pub target: Vec<i32>,
 }
 
-/// The leader says that a majority of the partition's voters, who are exactly those that the move
-/// of this id was to, know it.
+/// The partition leader reports that the voters are exactly the target of the reassignment with
+/// this id, and that a majority of them knows it.
 #[derive(Clone, PartialEq, Message)]
 pub struct FinishReassignment {
     #[prost(bytes = "vec", tag = "1")]
@@ -269,8 +270,8 @@ pub struct FinishReassignment {
     pub id: u64,
 }
 
-/// A broker begins to remove a replica that has moved elsewhere, or, with `done`, has removed it.
-/// Refused when the replica is wanted again.
+/// A broker starts removing a replica that was reassigned elsewhere or, with `done`, has removed
+/// it. Rejected if the replica has been assigned to the broker again.
 #[derive(Clone, PartialEq, Message)]
 pub struct ReplicaRemoved {
     #[prost(int32, tag = "1")]
@@ -281,21 +282,21 @@ pub struct ReplicaRemoved {
     pub done: bool,
 }
 
-/// Forgets a broker that has no replicas.
+/// Unregisters a broker that has no replicas.
 #[derive(Clone, PartialEq, Message)]
 pub struct UnregisterBroker {
     #[prost(int32, tag = "1")]
     pub id: i32,
 }
 
-/// Replicas are as even as they can be; the wish with this id is fulfilled.
+/// Completes the spread request with this id: the replicas are as balanced as they can be.
 #[derive(Clone, PartialEq, Message)]
 pub struct FinishSpread {
     #[prost(uint64, tag = "1")]
     pub id: u64,
 }
 
-/// Why a command was refused, in Kafka's words.
+/// Why a command was rejected, in Kafka's terms.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
 pub enum Refusal {
@@ -313,13 +314,13 @@ pub enum Refusal {
     UnknownBroker = 11,
     BrokerInUse = 12,
     InvalidFeatureLevel = 24,
-    /// The broker does not know what is in use.
+    /// The broker does not support a feature level in use.
     UnsupportedFeature = 25,
-    /// A user's credential, or a rule, that is not there.
+    /// A credential or an ACL does not exist.
     UnknownResource = 26,
 }
 
-/// Of one of a command's changes.
+/// The outcome of one change in a command.
 #[derive(Clone, PartialEq, Message)]
 pub struct Outcome {
     #[prost(enumeration = "Refusal", tag = "1")]
@@ -339,7 +340,7 @@ pub struct Reply {
     pub first_producer_id: i64,
     #[prost(string, tag = "4")]
     pub cluster_id: String,
-    /// One for each of the command's changes, in their order, where they are refused one by one.
+    /// One outcome per change, in order, for commands whose changes are rejected individually.
     #[prost(message, repeated, tag = "5")]
     pub outcomes: Vec<Outcome>,
 }
@@ -414,7 +415,7 @@ pub struct BrokerConfigs {
 pub struct DeletedPartition {
     #[prost(uint64, tag = "1")]
     pub group: u64,
-    /// Name of the folder it had.
+    /// The name of the partition's directory.
     #[prost(string, tag = "2")]
     pub folder: String,
 }

@@ -1,14 +1,14 @@
-//! Partitions that were deleted: their groups, and the folders they had.
+//! The Raft groups and directory names of deleted partitions.
 //!
-//! Up to a hundred thousand are remembered, and each change of the metadata makes a new image. So
-//! they are kept in parts that images share: a change copies one, and what is new since another
-//! image is found by looking at few.
+//! Up to 100,000 are kept, and every metadata change creates a new image. They are therefore stored
+//! in chunks that images share: a change copies one chunk, and comparing two images only inspects
+//! the chunks that differ.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidelog_replication::GroupId;
 
-/// Groups whose numbers differ only in what is below this are in the same part.
+/// The number of consecutive group ids in one chunk.
 const GROUPS_A_PART: u64 = 512;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub struct Deleted {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Part {
     groups: BTreeMap<GroupId, Arc<str>>,
-    /// How many groups had each folder.
+    /// How many groups had each directory name.
     folders: BTreeMap<Arc<str>, usize>,
 }
 
@@ -52,7 +52,7 @@ impl Part {
 }
 
 impl Deleted {
-    /// As many are remembered for brokers that are away.
+    /// The number of deletions kept for brokers that are offline.
     pub const MAX: usize = 100_000;
 
     pub fn len(&self) -> usize {
@@ -66,7 +66,7 @@ impl Deleted {
         }
     }
 
-    /// Forgets the group with the lowest number.
+    /// Evicts the group with the lowest id.
     pub fn forget_first(&mut self) {
         let Some(mut entry) = self.parts.first_entry() else {
             return;
@@ -79,13 +79,13 @@ impl Deleted {
         }
     }
 
-    /// By group.
+    /// Iterates in group order.
     pub fn iter(&self) -> impl Iterator<Item = (GroupId, &str)> {
         let groups = self.parts.values().flat_map(|part| &part.groups);
         groups.map(|(group, folder)| (*group, &**folder))
     }
 
-    /// Those that `earlier` does not have.
+    /// Returns the entries that `earlier` does not have.
     pub fn since<'a>(&'a self, earlier: &'a Deleted) -> impl Iterator<Item = (GroupId, &'a str)> {
         let changed = self.parts.iter().filter_map(|(number, part)| {
             let before = earlier.parts.get(number);
@@ -100,7 +100,7 @@ impl Deleted {
         })
     }
 
-    /// Whether one of them had the folder.
+    /// Whether a deleted partition had this directory name.
     pub fn had_folder(&self, folder: &str) -> bool {
         self.parts.values().any(|p| p.folders.contains_key(folder))
     }

@@ -1,14 +1,13 @@
-//! Feature levels (KIP-584): what the whole cluster may use, raised only when every broker knows
-//! it.
+//! Cluster-wide feature levels (KIP-584). A level can be raised only if every broker supports it.
 //!
-//! A broker says at its registration what it knows; the levels in use are in the metadata and
-//! change by a committed command. A broker that does not know a level in use may not register. A
-//! level that was never set is that of the builds from before levels were stored, so that an
-//! upgrade changes nothing until somebody raises it.
+//! A broker reports its supported levels when it registers. The levels in use are stored in the
+//! metadata and change by a committed command. A broker that does not support a level in use cannot
+//! register. A level that was never set defaults to the behavior of builds that predate stored
+//! levels, so an upgrade changes nothing until an operator raises it.
 //!
-//! Levels are there from `metadata.version` 2 on ([`super::version`]). Raising that one from 1 is
-//! the one change whose command says itself which brokers know it: what older builds do not keep,
-//! they would lose for the others too when they send a snapshot.
+//! Levels are stored from `metadata.version` 2 on ([`super::version`]). The command that raises
+//! that version from 1 is the only one that itself lists the supporting brokers, because older
+//! builds do not store supported levels, and their snapshots would erase them on other brokers too.
 
 use super::command::{FeatureRange, FeatureUpdate, Refusal, UpdateFeatures};
 use super::image::MetadataImage;
@@ -23,16 +22,16 @@ pub const STREAMS_VERSION: &str = "streams.version";
 /// Share groups (KIP-932) at level 1, with dead letters (KIP-1191) at level 2.
 pub const SHARE_VERSION: &str = "share.version";
 
-/// A feature as this build knows it.
+/// A feature that this build supports.
 #[derive(Debug, Clone, Copy)]
 pub struct Feature {
     pub name: &'static str,
-    /// The levels this build knows, inclusive.
+    /// The inclusive range of supported levels.
     pub min: i16,
     pub max: i16,
-    /// In use where the metadata say nothing.
+    /// The level in use if the metadata has none.
     pub unset: i16,
-    /// First `metadata.version` in which it may be on.
+    /// The first `metadata.version` at which the feature can be enabled.
     pub needs: u32,
 }
 
@@ -52,7 +51,7 @@ pub const FEATURES: &[Feature] = &[
         unset: 1,
         needs: FIRST,
     },
-    // Brokers that do not know it skip the records of such groups: it is off where they may be.
+    // Off by default, because brokers without support skip the records of such groups.
     Feature {
         name: STREAMS_VERSION,
         min: 0,
@@ -60,7 +59,7 @@ pub const FEATURES: &[Feature] = &[
         unset: 0,
         needs: FIRST,
     },
-    // Likewise, and they would not keep what such groups have done in a partition.
+    // Likewise, and such brokers would not preserve the share state of a partition.
     Feature {
         name: SHARE_VERSION,
         min: 0,
@@ -68,7 +67,7 @@ pub const FEATURES: &[Feature] = &[
         unset: 0,
         needs: FIRST_WITH_SHARES,
     },
-    // 2: the epoch goes up with every transaction, partitions are added implicitly (KIP-890).
+    // Level 2 bumps the epoch with every transaction and adds partitions implicitly (KIP-890).
     Feature {
         name: "transaction.version",
         min: 0,
@@ -78,7 +77,7 @@ pub const FEATURES: &[Feature] = &[
     },
 ];
 
-/// What this build knows, for its registration.
+/// The levels that this build supports, for its registration.
 pub fn known() -> Vec<FeatureRange> {
     let range = |feature: &Feature| FeatureRange {
         name: feature.name.to_owned(),
@@ -98,7 +97,7 @@ impl MetadataImage {
 }
 
 impl Feature {
-    /// The newest level that a cluster may have in use at a `metadata.version`.
+    /// The highest level that can be in use at a `metadata.version`.
     pub fn newest_at(&self, metadata_version: u32) -> i16 {
         match self.needs <= metadata_version {
             true => self.max,
@@ -107,7 +106,7 @@ impl Feature {
     }
 }
 
-/// A broker's levels of each feature, inclusive.
+/// The inclusive range of each feature that a broker supports.
 pub type Known = BTreeMap<String, (i16, i16)>;
 
 pub fn known_of(ranges: &[FeatureRange]) -> Known {
@@ -115,23 +114,24 @@ pub fn known_of(ranges: &[FeatureRange]) -> Known {
     ranges.iter().map(range).collect()
 }
 
-/// Why a broker that knows `known` may not have `level` of a feature in use.
+/// Returns why a broker cannot run with `level` of a feature, if it cannot.
 fn unsupported(broker: BrokerId, known: Option<&Known>, name: &str, level: i16) -> Option<String> {
     let Some(known) = known.filter(|known| !known.is_empty()) else {
         return Some(format!(
-            "Broker {broker} has not said which features its build knows."
+            "Broker {broker} has not reported which features it supports."
         ));
     };
     match known.get(name) {
         Some((min, max)) if (*min..=*max).contains(&level) => None,
         Some((min, max)) => Some(format!(
-            "Broker {broker} does not support this feature's level: it knows {min} to {max}."
+            "Broker {broker} does not support this feature's level: it supports {min} to {max}."
         )),
-        None => Some(format!("Broker {broker} does not know this feature.")),
+        None => Some(format!("Broker {broker} does not support this feature.")),
     }
 }
 
-/// Notes what a broker that registers knows: all levels that were set must be known to it.
+/// Records the levels that a registering broker supports. They must include all levels that have
+/// been set.
 pub fn register(
     image: &mut MetadataImage,
     broker: BrokerId,
@@ -140,7 +140,7 @@ pub fn register(
     if image.metadata_version() < FIRST_WITH_FEATURES {
         return Ok(());
     }
-    // A build from before features ends for this refusal only.
+    // A build that predates features exits only on this rejection.
     let refusal = if known.is_empty() {
         Refusal::DuplicateBroker
     } else {
@@ -159,7 +159,7 @@ pub fn register(
     Ok(())
 }
 
-/// Sets levels, all or none, by Kafka's rules (`FeatureControlManager.updateFeatures`).
+/// Sets levels atomically, following Kafka's `FeatureControlManager.updateFeatures`.
 pub fn update(
     image: &mut MetadataImage,
     command: &UpdateFeatures,
@@ -177,9 +177,9 @@ pub fn update(
     Ok(())
 }
 
-/// Why levels cannot be set, if they cannot.
+/// Validates an update of feature levels.
 pub fn check(image: &MetadataImage, command: &UpdateFeatures) -> Result<(), (Refusal, String)> {
-    // All are set at once: others may need the `metadata.version` that comes with them.
+    // Updates are atomic, so a feature may rely on a `metadata.version` raised by the same command.
     let raised = command.updates.iter().find(|c| c.name == METADATA_VERSION);
     let raised = raised.and_then(|change| u32::try_from(change.level).ok());
     let version = raised.unwrap_or(0).max(image.metadata_version());
@@ -218,14 +218,14 @@ fn check_one(image: &MetadataImage, change: &FeatureUpdate, asked: &[i32]) -> Re
         let next = FIRST_WITH_FEATURES;
         if !of_metadata || change.level != next as i32 {
             return Err(format!(
-                "First {METADATA_VERSION} has to be at level {next}."
+                "{METADATA_VERSION} must be raised to level {next} first."
             ));
         }
         return match image.brokers.keys().find(|id| !asked.contains(&id.0)) {
             None => Ok(()),
             Some(broker) => Err(format!(
-                "Broker {broker} does not run, or its build does not know this level: start it with one that \
-                 does, or unregister it."
+                "Broker {broker} is not running, or its build does not support this level: \
+                 start it with a build that does, or unregister it."
             )),
         };
     }
@@ -313,7 +313,7 @@ mod tests {
         }
     }
 
-    /// What this build knows, and a feature beside it.
+    /// The features of this build, plus one more.
     fn with(name: &str, min: i32, max: i32) -> Vec<FeatureRange> {
         let mut all = known();
         all.push(range(name, min, max));
@@ -334,7 +334,7 @@ mod tests {
         assert_eq!(image.features_epoch, 0);
         assert_eq!(set(&mut image, "new", 1, false), Refusal::None);
         assert_eq!((image.feature_level("new"), image.features_epoch), (1, 1));
-        // Who does not know what is in use does not come in.
+        // A broker that does not support a level in use cannot register.
         let unknown = Refusal::UnsupportedFeature;
         assert_eq!(register(&mut image, 3, with("new", 0, 0)), unknown);
         assert_eq!(register(&mut image, 3, known()), unknown);
@@ -356,7 +356,7 @@ mod tests {
         assert_eq!(Snapshot::of(&image).image(), image);
         assert_eq!(set(&mut image, GROUP_VERSION, 1, false), Refusal::None);
         assert_eq!(image.feature_level(GROUP_VERSION), 1);
-        // What newer builds write, older ones cannot read.
+        // Older builds cannot read what newer ones write.
         assert_eq!(set(&mut image, METADATA_VERSION, 1, true), refused);
     }
 
@@ -364,12 +364,12 @@ mod tests {
     fn an_older_cluster_is_as_it_was_until_its_metadata_version_is_raised() {
         let mut image = MetadataImage::default();
         let refused = Refusal::InvalidFeatureLevel;
-        // One of a build from before there were features.
+        // A broker whose build predates features.
         assert_eq!(register_at(&mut image, 1, Vec::new(), 1), Refusal::None);
         assert_eq!(register_at(&mut image, 2, known(), 1), Refusal::None);
         assert_eq!(image.feature_level(GROUP_VERSION), 1);
         assert_eq!(image.metadata_version(), 1);
-        // Nothing that the old build would not keep, or lose for the others in its snapshots.
+        // Nothing is stored that the old build would drop from its snapshots.
         assert!(image.broker_features.is_empty());
         assert_eq!(
             set_asking(&mut image, GROUP_VERSION, 0, vec![1, 2]),
@@ -387,14 +387,14 @@ mod tests {
         let raised = set_asking(&mut image, METADATA_VERSION, 2, vec![1, 2]);
         assert_eq!((raised, image.metadata_version()), (Refusal::None, 2));
 
-        // A level is not raised by who has not said yet what it knows.
+        // A level cannot change until every broker has reported its supported levels.
         assert_eq!(set(&mut image, GROUP_VERSION, 0, true), refused);
         register(&mut image, 1, known());
         assert_eq!(set(&mut image, GROUP_VERSION, 0, true), refused);
         register(&mut image, 2, known());
         assert_eq!(set(&mut image, GROUP_VERSION, 0, true), Refusal::None);
 
-        // Share groups need a newer version, which may come with them.
+        // Share groups need a newer version, which the same command may raise.
         assert_eq!(image.feature_level(SHARE_VERSION), 0);
         assert_eq!(set(&mut image, SHARE_VERSION, 1, false), refused);
         let both = |version: u32| UpdateFeatures {
@@ -412,7 +412,7 @@ mod tests {
         assert_eq!(update(&mut image, &both(FIRST_WITH_SHARES)), Ok(()));
         assert_eq!(image.feature_level(SHARE_VERSION), 2);
 
-        // The old build knows this refusal, and ends.
+        // The old build recognizes this rejection and exits.
         let old = register_at(&mut image, 3, Vec::new(), 1);
         assert_eq!(old, Refusal::DuplicateBroker);
         let mut older = known();

@@ -1,13 +1,16 @@
 //! Cluster metadata: an immutable image, changed only by committed commands of the metadata group.
 //!
-//! [`command`] is what is replicated, [`machine`] applies it, [`image`] is what request handlers
-//! read, [`placement`] chooses replicas, [`changes`] is how handlers ask for changes, [`reconcile`]
-//! opens and removes this broker's replicas as the image says, [`reassign`] has the rules for
-//! moving partitions, [`members`] moves those that this broker leads, and the metadata group
-//! itself, [`registration`] keeps this broker known to the others, [`quorum`] tells how far the
-//! replicas of the metadata are, [`client_metrics`] are the subscriptions to clients' metrics,
-//! [`access`] has users, rules and quotas, [`features`] are the levels of what the whole cluster
-//! may use, and [`version`] is that of the metadata themselves.
+//! - [`command`] defines the replicated commands, and [`state_machine`] applies them.
+//! - [`image`] is the view that request handlers read, and [`changes`] lets them propose changes.
+//! - [`placement`] assigns replicas to brokers.
+//! - [`reconcile`] opens and removes this broker's replicas to match the image.
+//! - [`reassign`] has the rules for reassignments. [`members`] carries them out for the partitions
+//!   that this broker leads, and for the metadata group.
+//! - [`registration`] keeps this broker registered.
+//! - [`quorum`] reports the progress of the metadata replicas.
+//! - [`client_metrics`] stores subscriptions to client metrics.
+//! - [`access`] stores users, ACLs and quotas.
+//! - [`features`] has the cluster-wide feature levels, and [`version`] the `metadata.version`.
 
 pub mod access;
 pub mod changes;

@@ -6,9 +6,10 @@ use std::process::Command;
 use tidelog_test_certificates::Authority;
 use tidelog_test_certificates::rcgen::ExtendedKeyUsagePurpose;
 
-/// As Kubernetes replaces a secret: what is mounted is a link to a link, which is renamed.
+/// Replaces the files as Kubernetes replaces a secret: the mounted file links through a symlink,
+/// which is renamed.
 fn swap(folder: &Path, version: &str, text: Option<&str>) {
-    fs::create_dir(folder.join(version)).expect("a folder");
+    fs::create_dir(folder.join(version)).expect("a directory");
     if let Some(text) = text {
         fs::write(folder.join(version).join("tls.pem"), text).expect("written");
     }
@@ -26,9 +27,9 @@ fn config(folder: &Path, set: &[&str]) -> BrokerConfig {
 
 #[test]
 fn new_files_count_and_unusable_ones_leave_the_old_certificate() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let folder = folder.path();
-    let authority = Authority::new("CA").expect("an authority");
+    let authority = Authority::new("CA").expect("a CA");
     let keystore = |years| {
         let certified = authority.certify_for("broker", years);
         certified.expect("a certificate").keystore()
@@ -44,13 +45,17 @@ fn new_files_count_and_unusable_ones_leave_the_old_certificate() {
 
     let next = keystore(2020..2070);
     swap(folder, "2", Some(&next));
-    assert_eq!(looked(1), (first, 0), "it may still be written");
+    assert_eq!(looked(1), (first, 0), "the file may still be changing");
     let (second, _) = looked(1);
     assert!(second < first);
     let half = &next[..next.len() / 2];
     for (version, text, failures) in [("3", None, 1), ("4", Some(half), 2), ("5", Some(""), 3)] {
         swap(folder, version, text);
-        assert_eq!(looked(4), (second, failures), "told once");
+        assert_eq!(
+            looked(4),
+            (second, failures),
+            "each failure is reported once"
+        );
     }
     swap(folder, "6", Some(&keystore(2020..2060)));
     let (last, failures) = looked(2);
@@ -64,19 +69,23 @@ fn an_end_that_comes_is_told_once_a_day() {
     let mut news = |left: i64| expiry.news(end, end - left);
     assert_eq!(news(WARN_DAYS * SECONDS_A_DAY), None);
     assert_eq!(news(WARN_DAYS * SECONDS_A_DAY - 1), Some(13));
-    assert_eq!(news(13 * SECONDS_A_DAY), None, "it was told");
+    assert_eq!(news(13 * SECONDS_A_DAY), None, "already reported");
     assert_eq!(news(13 * SECONDS_A_DAY - 1), Some(12));
     assert_eq!(news(-1), Some(-1));
     assert_eq!(news(-5), None);
-    assert_eq!(news(300 * SECONDS_A_DAY), None, "there is a new one");
+    assert_eq!(
+        news(300 * SECONDS_A_DAY),
+        None,
+        "the certificate was renewed"
+    );
     assert_eq!(news(5), Some(0));
 }
 
 #[test]
 fn what_cannot_be_used_is_told_by_its_setting() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let folder = folder.path();
-    let authority = Authority::new("CA").expect("an authority");
+    let authority = Authority::new("CA").expect("a CA");
     let broker = authority.certify("broker").expect("a certificate");
     fs::write(folder.join("tls.pem"), broker.keystore()).expect("written");
     let key = folder.join("key.pem");
@@ -117,12 +126,12 @@ fn what_cannot_be_used_is_told_by_its_setting() {
     ] {
         let set: Vec<&str> = set.iter().map(String::as_str).collect();
         let refused = Tls::of(&config(folder, &set), "SSL").map(drop);
-        let refused = refused.expect_err("refused").to_string();
+        let refused = refused.expect_err("rejected").to_string();
         assert!(parts.iter().all(|part| refused.contains(part)), "{refused}");
     }
 }
 
-/// In seconds since 1970.
+/// In seconds since the Unix epoch.
 const NEW_YEAR_2070: i64 = 3_155_760_000;
 const NEW_YEAR_2080: i64 = 3_471_292_800;
 const NEW_YEAR_2090: i64 = 3_786_912_000;
@@ -133,7 +142,7 @@ fn reloaded(tls: &Tls, now: i64) -> (i64, u64) {
     (tls.expires_at(), tls.failed_reloads.load(Ordering::Relaxed))
 }
 
-/// A folder for `tls.pem`, and a CA.
+/// A directory for `tls.pem`, and a CA.
 struct Keystore {
     folder: tempfile::TempDir,
     ca: Authority,
@@ -142,7 +151,7 @@ struct Keystore {
 impl Keystore {
     fn new() -> Keystore {
         Keystore {
-            folder: tempfile::tempdir().expect("a folder"),
+            folder: tempfile::tempdir().expect("a directory"),
             ca: Authority::new("CA").expect("a CA"),
         }
     }

@@ -1,5 +1,5 @@
-//! Who may do what, as the metadata have it: [`users`] and how they prove who they are, [`rules`],
-//! [`quotas`] and [`tokens`]. From `metadata.version` 5 on.
+//! Security metadata: [`users`] and their credentials, [`acls`], [`quotas`] and delegation
+//! [`tokens`]. Requires `metadata.version` 5.
 
 pub mod quotas;
 pub mod rules;
@@ -15,20 +15,21 @@ use std::sync::Arc;
 use tokens::TokenRecord;
 use users::{CredentialRecord, User};
 
-/// Shared between versions of the metadata that do not differ in it.
+/// The security metadata. Unchanged parts are shared between images.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Access {
-    /// Whoever has a password, by name.
+    /// Users with a password, by name.
     pub users: Arc<BTreeMap<String, User>>,
-    /// Somebody has had a password. The first user does not come back when all have been removed.
+    /// Whether any user has ever had a password. The bootstrap user is not created again after all
+    /// users are removed.
     pub had_users: bool,
     pub rules: Arc<Rules>,
     pub quotas: Arc<Quotas>,
-    /// By their ids.
+    /// Delegation tokens by id.
     pub tokens: Arc<BTreeMap<String, TokenRecord>>,
 }
 
-/// All of it, for snapshots.
+/// The security metadata as stored in snapshots.
 #[derive(Clone, PartialEq, Message)]
 pub struct AccessRecord {
     #[prost(message, repeated, tag = "1")]
@@ -44,7 +45,7 @@ pub struct AccessRecord {
 }
 
 impl AccessRecord {
-    /// `None` when there is nothing: older builds know no such thing.
+    /// Returns `None` if there is nothing to store, because older builds do not know this record.
     pub fn of(access: &Access) -> Option<AccessRecord> {
         let record = AccessRecord {
             credentials: users::records(&access.users),

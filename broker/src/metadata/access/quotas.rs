@@ -1,4 +1,4 @@
-//! Quotas as they are set: for whom, of what, how much.
+//! Client quotas as stored in the metadata.
 
 use super::Access;
 use crate::metadata::command::Reply;
@@ -6,14 +6,14 @@ use prost::Message;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Some user, client or address; or each that has no quota of its own.
+/// A named user, client id or address, or the default for those without a quota of their own.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Whose {
     Default,
     Of(String),
 }
 
-/// Who a quota is for: a user, a client id, both, or an address.
+/// A quota entity: a user, a client id, both, or an IP address.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Entity {
     pub user: Option<Whose>,
@@ -21,17 +21,17 @@ pub struct Entity {
     pub address: Option<Whose>,
 }
 
-/// Limits by Kafka's names, of each entity that has any.
+/// The limits of each entity that has any, keyed by Kafka's quota names.
 pub type Quotas = BTreeMap<Entity, BTreeMap<String, f64>>;
 
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct WhoseRecord {
-    /// None: the default.
+    /// `None` for the default entity.
     #[prost(string, optional, tag = "1")]
     pub name: Option<String>,
 }
 
-/// One limit; in a command, none takes it back.
+/// One limit. In a command, a missing `limit` removes it.
 #[derive(Clone, PartialEq, Message)]
 pub struct QuotaRecord {
     #[prost(message, optional, tag = "1")]

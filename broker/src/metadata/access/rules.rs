@@ -1,4 +1,4 @@
-//! Rules (Kafka's ACLs) as they are replicated.
+//! ACLs as they are replicated.
 
 use super::Access;
 use crate::cluster::Cluster;
@@ -9,36 +9,36 @@ use prost::Message;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// How many rules one command changes at most, so that none is too large to be sent.
+/// The most ACLs that one command changes, which bounds its size.
 const AT_ONCE: usize = 1000;
 
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct RuleRecord {
-    /// Kafka's number of the kind of resource.
+    /// Kafka's code of the resource type.
     #[prost(int32, tag = "1")]
     pub resource: i32,
     #[prost(string, tag = "2")]
     pub name: String,
-    /// It is for all names that begin so.
+    /// Whether `name` is a prefix.
     #[prost(bool, tag = "3")]
     pub prefixed: bool,
     #[prost(string, tag = "4")]
     pub principal: String,
     #[prost(string, tag = "5")]
     pub host: String,
-    /// Kafka's number of the operation.
+    /// Kafka's code of the operation.
     #[prost(int32, tag = "6")]
     pub operation: i32,
     #[prost(bool, tag = "7")]
     pub denies: bool,
 }
 
-/// Adds rules and takes others away.
+/// Adds and removes ACLs.
 #[derive(Clone, PartialEq, Message)]
 pub struct AlterRules {
     #[prost(message, repeated, tag = "1")]
     pub add: Vec<RuleRecord>,
-    /// Each has an outcome: it may be gone already.
+    /// Each has its own outcome, because it may already have been removed.
     #[prost(message, repeated, tag = "2")]
     pub remove: Vec<RuleRecord>,
 }
@@ -60,7 +60,8 @@ impl RuleRecord {
         }
     }
 
-    /// `None` for what this build has no words for, which the `metadata.version` keeps out.
+    /// Returns `None` for a resource type or operation that this build does not know, which the
+    /// `metadata.version` prevents.
     pub fn rule(&self) -> Option<Arc<Rule>> {
         let name = self.name.clone();
         Some(Arc::new(Rule {
@@ -99,7 +100,7 @@ pub fn alter(access: &mut Access, command: &AlterRules) -> Reply {
     }
 }
 
-/// Makes rules; what came of each. One that is there already is made.
+/// Creates ACLs and returns the result for each. Creating an existing ACL succeeds.
 pub async fn create(cluster: &Cluster, rules: &[Rule]) -> Vec<Result<(), Refused>> {
     let mut made = Vec::with_capacity(rules.len());
     for some in rules.chunks(AT_ONCE) {
@@ -113,7 +114,7 @@ pub async fn create(cluster: &Cluster, rules: &[Rule]) -> Vec<Result<(), Refused
     made
 }
 
-/// Takes rules away: what came of each of those that were still there.
+/// Removes ACLs and returns the result for each one that still existed.
 pub async fn remove(
     cluster: &Cluster,
     rules: BTreeSet<Arc<Rule>>,

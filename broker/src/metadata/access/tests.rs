@@ -56,7 +56,7 @@ fn users_come_and_go_one_by_one() {
     alter_users(&mut image, &[credential("ann", Some(1))], true);
     assert!(
         image.access.users.is_empty(),
-        "whoever was removed stays so"
+        "a removed user is not bootstrapped again"
     );
 }
 

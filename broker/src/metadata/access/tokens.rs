@@ -1,20 +1,21 @@
-//! Delegation tokens: what their owners let others log in with for a while.
+//! Delegation tokens, with which others can authenticate as the token's owner for a limited time.
 //!
-//! A token's password is made of its id and a secret that only brokers have, and so it is not here.
+//! A token's password is derived from its id and a secret that only the brokers have, so it is not
+//! stored here.
 
 use super::Access;
 use crate::metadata::command::{Outcome, Refusal, Reply};
 use prost::Message;
 use std::sync::Arc;
 
-/// Times are milliseconds since 1970, users by their names.
+/// A delegation token. Times are milliseconds since the Unix epoch, and users are given by name.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct TokenRecord {
     #[prost(string, tag = "1")]
     pub id: String,
     #[prost(string, tag = "2")]
     pub owner: String,
-    /// Who has asked for it, which may be somebody else.
+    /// The user who requested the token, who may differ from its owner.
     #[prost(string, tag = "3")]
     pub requester: String,
     #[prost(string, repeated, tag = "4")]
@@ -23,28 +24,28 @@ pub struct TokenRecord {
     pub issued_at: i64,
     #[prost(int64, tag = "6")]
     pub expires_at: i64,
-    /// It cannot be renewed for longer.
+    /// The token cannot be renewed beyond this time.
     #[prost(int64, tag = "7")]
     pub ends_at: i64,
 }
 
-/// Changes tokens. Two brokers may be asked at the same time, so whatever is about a token that is
-/// there does nothing where it is gone.
+/// Changes tokens. Two brokers can propose concurrently, so a change to a token that no longer
+/// exists has no effect.
 #[derive(Clone, PartialEq, Message)]
 pub struct AlterTokens {
-    /// New ones.
+    /// Tokens to create.
     #[prost(message, repeated, tag = "1")]
     pub add: Vec<TokenRecord>,
     #[prost(string, repeated, tag = "2")]
     pub remove: Vec<String>,
     #[prost(message, repeated, tag = "3")]
     pub renew: Vec<Renewal>,
-    /// Those that were over by then are removed.
+    /// Removes the tokens that have expired by this time.
     #[prost(int64, optional, tag = "4")]
     pub remove_expired_by: Option<i64>,
 }
 
-/// Gives a token another end.
+/// Sets a token's expiry time.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Renewal {
     #[prost(string, tag = "1")]
@@ -84,6 +85,6 @@ fn outcome(is_there: bool) -> Outcome {
     }
     Outcome {
         refusal: Refusal::UnknownResource as i32,
-        message: "There is no such delegation token".to_owned(),
+        message: "The delegation token does not exist".to_owned(),
     }
 }

@@ -1,5 +1,5 @@
-//! Users with passwords. What is kept of a password proves that somebody knows it, and does not
-//! tell it (RFC 5802).
+//! Users with SCRAM credentials. A credential can verify a password but does not reveal it (RFC
+//! 5802).
 
 use super::Access;
 use crate::metadata::command::{Outcome, Refusal, Reply};
@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-/// The hash of a user's password; the numbers are Kafka's `ScramMechanism`.
+/// The hash function of a credential. The numbers are Kafka's `ScramMechanism`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum ScramHash {
@@ -17,7 +17,7 @@ pub enum ScramHash {
     Sha512 = 2,
 }
 
-/// What proves that a client knows the password.
+/// A SCRAM credential, which verifies that a client knows the password.
 #[derive(Clone, PartialEq, Eq, Message)]
 #[prost(skip_debug)]
 pub struct Credential {
@@ -31,17 +31,17 @@ pub struct Credential {
     pub iterations: u32,
 }
 
-/// Without the keys, with which others could pass for the broker.
+/// Omits the keys, which would allow impersonating the broker.
 impl fmt::Debug for Credential {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Credential of {} iterations", self.iterations)
     }
 }
 
-/// A user's credentials, one a hash.
+/// A user's credentials, one per hash function.
 pub type User = BTreeMap<ScramHash, Credential>;
 
-/// A credential and whose it is; in a command, none takes back the one that is there.
+/// A user's credential. In a command, a missing `credential` deletes the existing one.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct CredentialRecord {
     #[prost(string, tag = "1")]
@@ -52,12 +52,12 @@ pub struct CredentialRecord {
     pub credential: Option<Credential>,
 }
 
-/// Sets and takes back credentials. Each is accepted or refused by itself.
+/// Sets and deletes credentials. Each change has its own outcome.
 #[derive(Clone, PartialEq, Message)]
 pub struct AlterUsers {
     #[prost(message, repeated, tag = "1")]
     pub changes: Vec<CredentialRecord>,
-    /// Nothing changes where there was ever any user: these are the first.
+    /// Applies the changes only if there has never been a user.
     #[prost(bool, tag = "2")]
     pub first: bool,
 }
