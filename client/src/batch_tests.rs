@@ -33,7 +33,7 @@ fn build(records: &[(Record, i64)]) -> BatchBuilder {
     batch
 }
 
-/// Puts the offset into a batch as a broker does.
+/// Sets a batch's base offset, as a broker does.
 fn at_offset(batch: &Bytes, base_offset: i64) -> Bytes {
     let mut bytes = batch.to_vec();
     bytes[..8].copy_from_slice(&base_offset.to_be_bytes());
@@ -81,7 +81,7 @@ proptest! {
         }
     }
 
-    /// A reader nobody here wrote agrees on the format.
+    /// An independent decoder agrees on the format.
     #[test]
     fn the_protocol_crate_reads_the_same(records in proptest::collection::vec(record(), 1..20)) {
         use kafka_protocol::records::RecordBatchDecoder;
@@ -114,7 +114,7 @@ proptest! {
         prop_assert!(split_batches(changed.into()).is_err());
     }
 
-    /// Whatever a broker sends with a valid checksum, reading it ends without a panic.
+    /// Decoding arbitrary data with a valid checksum does not panic.
     #[test]
     fn noise_as_records_is_an_error(
         noise in proptest::collection::vec(any::<u8>(), 0..300),
@@ -169,8 +169,7 @@ fn more_than_the_bound_after_decompression_is_refused() {
         .unwrap();
 }
 
-/// One batch of each producer at these offsets; a negative id is a marker that ends its
-/// transaction.
+/// Builds one batch per (producer ID, transactional, marker type) entry, at consecutive offsets.
 fn transactions(batches: &[(i64, bool, Option<i16>)]) -> Vec<FetchedBatch> {
     let mut bytes = Vec::new();
     for (offset, &(producer_id, transactional, marker)) in batches.iter().enumerate() {
@@ -207,7 +206,7 @@ fn records_of_aborted_transactions_are_left_out_up_to_their_marker() {
         (2, true, COMMIT), // 3
         (1, true, None),   // 4: aborted
         (1, true, ABORT),  // 5
-        (1, true, None),   // 6: of the next, committed
+        (1, true, None),   // 6: the producer's next transaction, committed
         (2, true, None),   // 7: aborted
         (1, true, COMMIT), // 8
         (2, true, ABORT),  // 9

@@ -1,4 +1,4 @@
-//! All brokers of a cluster: the cached view of it, and a connection to each broker as needed.
+//! The cluster's metadata cache and a pool of broker connections that are opened on demand.
 
 use crate::boxed;
 use crate::config::ClientConfig;
@@ -17,21 +17,21 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// What a connection is for. A broker answers the requests of one connection in order, so a long
-/// poll must not stand before anything else.
+/// The purpose of a connection. A broker responds to a connection's requests in order, so long
+/// polls need their own connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Lane {
     Main,
     Fetch,
-    /// Joining a group waits for its other members.
+    /// Group membership: a join blocks until the other members have joined.
     Group,
-    /// Metadata: a broker that hangs is found out by asking another, not by waiting in its queue.
+    /// Metadata requests, which must not queue behind requests to a hung broker.
     Metadata,
 }
 
 type Opening = Shared<BoxFuture<'static, Result<Connection>>>;
 
-/// A handle; clones share connections and view.
+/// A handle to the cluster. Clones share the connections and the metadata cache.
 #[derive(Clone)]
 pub(crate) struct Cluster {
     inner: Arc<Inner>,
@@ -41,7 +41,7 @@ struct Inner {
     config: ClientConfig,
     metadata: RwLock<Arc<Metadata>>,
     connections: Mutex<HashMap<(String, Lane), Opening>>,
-    /// Topics someone asked for: a refresh asks for these again.
+    /// The topics requested so far, which every refresh requests again.
     wanted: Mutex<HashSet<String>>,
 }
 
@@ -54,7 +54,7 @@ impl std::fmt::Debug for Cluster {
     }
 }
 
-/// Which topics a metadata request asks for.
+/// The topics to include in a metadata request.
 enum Ask<'a> {
     /// Brokers only.
     None,
@@ -63,10 +63,11 @@ enum Ask<'a> {
 }
 
 impl Cluster {
-    /// Learns the cluster from the first bootstrap address that answers.
+    /// Fetches metadata from the first bootstrap server that responds.
     ///
     /// # Errors
-    /// [`Error::NoBroker`] at once when none does: whoever starts a client wants to know.
+    /// [`Error::NoBroker`] if none responds. This is not retried, so that the caller learns of it
+    /// at startup.
     pub(crate) async fn connect(config: ClientConfig) -> Result<Cluster> {
         let config = config.checked()?;
         let cluster = Cluster {
@@ -82,14 +83,14 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// A listener that wants a login tells its versions to everybody, and closes after anything
-    /// else.
+    /// Adds a hint to the error: a listener that requires SASL responds to ApiVersions, but closes
+    /// the connection on any other request.
     fn suspect_login(&self, error: Error) -> Error {
         match error {
             Error::Connection { address, reason }
                 if self.inner.config.sasl.is_none() && reason == CLOSED =>
             {
-                let reason = format!("{reason}, as one does that wants a login");
+                let reason = format!("{reason}; the listener may require SASL authentication");
                 Error::Connection { address, reason }
             }
             error => error,
@@ -108,7 +109,7 @@ impl Cluster {
         Retry::new(what, &self.inner.config)
     }
 
-    /// The topic as a broker knows it now.
+    /// Fetches the topic's current metadata, bypassing the cache.
     pub(crate) async fn topic_now(&self, name: &str) -> Result<Arc<TopicInfo>> {
         {
             let mut metadata = self.inner.metadata.write();
@@ -117,7 +118,7 @@ impl Cluster {
         self.topic(name, false).await
     }
 
-    /// The topic as cached, fetched first if it is not or the view is old.
+    /// Returns the topic's cached metadata, fetching it first if it is missing or stale.
     #[boxed]
     pub(crate) async fn topic(&self, name: &str, create: bool) -> Result<Arc<TopicInfo>> {
         if let Some(topic) = self.cached_topic(name) {
@@ -143,7 +144,7 @@ impl Cluster {
         }
     }
 
-    /// Those of the topics that exist, as a broker knows them now.
+    /// Fetches current metadata for the named topics and returns those that exist.
     pub(crate) async fn existing_topics(&self, names: &[String]) -> Result<Vec<Arc<TopicInfo>>> {
         self.ask(Ask::Some(names), false).await?;
         let metadata = self.metadata();
@@ -151,17 +152,17 @@ impl Cluster {
         Ok(found.cloned().collect())
     }
 
-    /// Fetches those topics that are not cached at once, as it takes long to do it one by one.
+    /// Fetches all uncached topics in one request, which is much faster than one at a time.
     pub(crate) async fn learn_topics<'a>(&self, names: impl Iterator<Item = &'a str>) {
         let unknown: BTreeSet<&str> = names.filter(|n| self.cached_topic(n).is_none()).collect();
         if unknown.len() > 1 {
             let unknown: Vec<String> = unknown.into_iter().map(str::to_owned).collect();
-            // Should it fail, each of them is asked for again.
+            // If this fails, each topic is requested again individually.
             let _ = self.ask(Ask::Some(&unknown), false).await;
         }
     }
 
-    /// None when the topic or the whole view should be fetched anew.
+    /// Returns `None` if the topic is not cached or the cache is stale.
     pub(crate) fn cached_topic(&self, name: &str) -> Option<Arc<TopicInfo>> {
         let metadata = self.inner.metadata.read();
         if metadata.fetched_at.elapsed() > self.inner.config.metadata_age_max {
@@ -170,7 +171,7 @@ impl Cluster {
         metadata.topics.get(name).cloned()
     }
 
-    /// Fetches the view anew, with every topic asked for so far.
+    /// Refreshes the metadata of the brokers and of every topic requested so far.
     pub(crate) async fn refresh(&self) -> Result<HashMap<String, ErrorCode>> {
         let names: Vec<String> = self.inner.wanted.lock().iter().cloned().collect();
         let ask = if names.is_empty() {
@@ -181,7 +182,7 @@ impl Cluster {
         self.ask(ask, false).await
     }
 
-    /// Every topic of the cluster, by name.
+    /// Fetches all topics of the cluster, sorted by name.
     pub(crate) async fn all_topics(&self) -> Result<Vec<Arc<TopicInfo>>> {
         self.ask(Ask::All, false).await?;
         let mut topics: Vec<_> = self.metadata().topics.values().cloned().collect();
@@ -189,10 +190,10 @@ impl Cluster {
         Ok(topics)
     }
 
-    /// The partition and the broker that leads it.
+    /// Returns the cached topic, partition and leader ID.
     ///
     /// # Errors
-    /// [`Error::UnknownTopic`] when the topic is not in the cached view.
+    /// [`Error::UnknownTopic`] if the topic is not cached.
     pub(crate) fn leader(
         &self,
         topic: &str,
@@ -211,7 +212,8 @@ impl Cluster {
                 count: info.partitions.len(),
             })?
             .clone();
-        // One that has just died may be named still, and not be among the brokers any more.
+        // A broker that has just failed may still be named as leader after it has left the broker
+        // list.
         let leader = found.leader.filter(|id| metadata.brokers.contains_key(id));
         let leader = leader.ok_or_else(|| Error::NoLeader {
             topic: topic.to_owned(),
@@ -225,13 +227,13 @@ impl Cluster {
         let address = self.metadata().brokers.get(&id).map(|b| b.address());
         let address = address.ok_or_else(|| Error::Connection {
             address: format!("broker {id}").into(),
-            reason: "the cluster does not list it".to_owned(),
+            reason: "the broker is not in the cluster metadata".to_owned(),
         })?;
         self.connection(address, lane).await
     }
 
-    /// A connection to any broker, tried in turn: those connected, those known, those to start
-    /// from.
+    /// Returns a connection to any broker. Tries connected brokers first, then other known brokers,
+    /// then the bootstrap servers.
     pub(crate) async fn any(&self) -> Result<Connection> {
         self.any_of(Lane::Main).await
     }
@@ -252,7 +254,8 @@ impl Cluster {
         })
     }
 
-    /// The controller, or any broker when none is known (each passes on what the controller does).
+    /// Returns a connection to the controller or, if it is unknown, to any broker, since every
+    /// broker forwards to the controller.
     pub(crate) async fn controller(&self) -> Result<Connection> {
         match self.metadata().controller {
             Some(id) => match self.broker(id, Lane::Main).await {
@@ -263,7 +266,7 @@ impl Cluster {
         }
     }
 
-    /// Sends `request` in the highest shared version to `connection` under the call's deadline.
+    /// Sends `request` in the highest mutually supported version, subject to the call's deadline.
     pub(crate) async fn send<R: Request + 'static>(
         &self,
         connection: &Connection,
@@ -317,7 +320,7 @@ impl Cluster {
         opening.await
     }
 
-    /// Asks brokers in turn until one answers, and merges the answer into the view.
+    /// Tries brokers in turn until one responds, and merges its metadata into the cache.
     async fn ask(&self, ask: Ask<'_>, create: bool) -> Result<HashMap<String, ErrorCode>> {
         let mut last = None;
         for _ in 0..self.addresses(Lane::Metadata).len().max(1) {
@@ -331,7 +334,7 @@ impl Cluster {
         }
         Err(last.unwrap_or_else(|| Error::NoBroker {
             addresses: self.inner.config.bootstrap.join(", "),
-            last: "none left to ask".to_owned(),
+            last: "no brokers left to try".to_owned(),
         }))
     }
 
@@ -366,7 +369,7 @@ impl Cluster {
             wanted.extend(names.iter().cloned());
         }
         let mut metadata = self.inner.metadata.write();
-        // A broker that has only just started may not know the others yet.
+        // A broker that has just started may not know the other brokers yet.
         if response.brokers.is_empty() && !metadata.brokers.is_empty() {
             return HashMap::new();
         }
@@ -384,7 +387,12 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_listener_that_wants_a_login_is_suspected() {
         let error = Cluster::connect(mock::client(|_| None)).await.unwrap_err();
-        assert!(error.to_string().contains("wants a login"), "{error}");
+        assert!(
+            error
+                .to_string()
+                .contains("may require SASL authentication"),
+            "{error}"
+        );
     }
 
     #[tokio::test(start_paused = true)]
@@ -397,7 +405,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_cluster_that_nobody_serves_is_reported_at_once() {
-        // Bound and closed again: nobody listens there.
+        // Binding and closing a socket yields a port without a listener.
         let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = free.local_addr().unwrap().to_string();
         drop(free);

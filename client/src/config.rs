@@ -1,4 +1,4 @@
-//! What producer, consumer and admin share: where the cluster is, and how long to wait for it.
+//! The configuration shared by all clients: bootstrap servers, timeouts and security.
 
 use crate::connector::Connector;
 use crate::error::{Error, Result};
@@ -13,43 +13,42 @@ use tidelog_address::Address;
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct ClientConfig {
-    /// Addresses (`host:port`, or Kafka's `PLAINTEXT://host:port`) to learn the cluster from; one
-    /// that answers is enough.
+    /// The bootstrap servers, as `host:port` or Kafka's `PLAINTEXT://host:port`. One reachable
+    /// server is enough.
     pub bootstrap: Vec<String>,
-    /// Name that brokers show in their logs.
+    /// The client ID, which brokers show in their logs.
     pub client_id: String,
-    /// For one TCP connection and its version negotiation.
+    /// The timeout for opening a TCP connection and negotiating API versions.
     pub connect_timeout: Duration,
-    /// For one request, after which its connection is given up.
+    /// The timeout for one request, after which its connection is closed.
     pub request_timeout: Duration,
-    /// For one broker to describe the cluster, after which another is asked. Half of it is also how
-    /// long an answer is late before anyone is asked whether the leader is still the same.
+    /// The timeout for a metadata request, after which another broker is tried. When any response
+    /// is overdue by half of this, the client also checks whether the leader has changed.
     pub metadata_timeout: Duration,
-    /// For one call of this crate with all its retries.
+    /// The timeout for one call of this crate, including all retries.
     pub call_timeout: Duration,
-    /// How long a topic that no broker knows is looked for: news of a new topic takes a moment to
-    /// reach every broker.
+    /// How long to retry an unknown topic, since a new topic takes a moment to reach every broker.
     pub unknown_topic_timeout: Duration,
-    /// When a call tries again after what may pass. Its limits hold for one call beside the call
-    /// timeout; what goes on by itself, such as fetching, uses its pauses without limits.
+    /// The backoff after retriable errors. The policy's limits apply to each call in addition to
+    /// the call timeout. Background work such as fetching uses its delays but not its limits.
     pub retry: RetryPolicy,
-    /// Age after which the cached view of the cluster is fetched anew.
+    /// The age after which cached metadata is refreshed.
     pub metadata_age_max: Duration,
-    /// The largest answer taken from a broker.
+    /// The maximum size of a response.
     pub response_bytes_max: usize,
-    /// Encrypts connections; None: they are not.
+    /// The TLS configuration. `None` uses plaintext.
     #[cfg(feature = "tls")]
     pub tls: Option<crate::security::TlsConfig>,
-    /// Proves who the client is; None: it is nobody in particular.
+    /// The SASL credentials. `None` connects without authentication.
     pub sasl: Option<Sasl>,
-    /// Makes connections; None: over TCP.
+    /// A custom transport. `None` uses TCP.
     pub connector: Option<Arc<dyn Connector>>,
-    /// Hears why calls take long; None: they wait in silence.
+    /// An optional hook that is notified of the reason when a call is slow.
     pub wait_hook: Option<Arc<dyn WaitHook>>,
 }
 
 impl ClientConfig {
-    /// Defaults with these addresses, given as `host:port[,host:port...]`.
+    /// Creates the default configuration for bootstrap servers given as `host:port[,host:port...]`.
     pub fn new(bootstrap: &str) -> ClientConfig {
         ClientConfig {
             bootstrap: bootstrap
@@ -138,8 +137,10 @@ impl ClientConfig {
         self
     }
 
+    /// Validates the configuration.
+    ///
     /// # Errors
-    /// [`Error::Config`] when an address is not `host:port`, or there is none.
+    /// [`Error::Config`] if there is no bootstrap address or an address is not `host:port`.
     pub fn check(&self) -> Result<()> {
         let bad = |reason: String| {
             Err(Error::Config {
@@ -148,14 +149,14 @@ impl ClientConfig {
             })
         };
         if self.bootstrap.is_empty() {
-            return bad("names no address; give host:port".to_owned());
+            return bad("no address given; specify host:port".to_owned());
         }
         for address in &self.bootstrap {
             match address.parse::<Address>() {
                 Ok(read) if read.port > 0 => {}
                 Ok(_) => {
                     return bad(format!(
-                        "{address:?} is not host:port: nobody listens at port 0"
+                        "{address:?} is not host:port: cannot connect to port 0"
                     ));
                 }
                 Err(error) => return bad(format!("{address:?} is not host:port: {error}")),
@@ -164,10 +165,10 @@ impl ClientConfig {
         Ok(())
     }
 
-    /// The same with addresses as connections take them.
+    /// Validates the configuration and normalizes the addresses to `host:port`.
     ///
     /// # Errors
-    /// Those of [`ClientConfig::check`].
+    /// As [`ClientConfig::check`].
     pub(crate) fn checked(mut self) -> Result<ClientConfig> {
         self.check()?;
         for address in &mut self.bootstrap {

@@ -1,7 +1,7 @@
-//! One TCP connection to a broker: requests are pipelined, answers found by correlation id.
+//! A connection to one broker. Requests are pipelined, and responses are matched by correlation ID.
 //!
-//! A task writes and a task reads; both end when the last handle is dropped or anything fails, and
-//! then every waiting request fails with the same reason.
+//! One task writes and one reads. Both end when the last handle is dropped or on any failure, and
+//! every pending request then fails with the same reason.
 
 use crate::config::ClientConfig;
 #[cfg(feature = "tls")]
@@ -36,16 +36,16 @@ const UNSUPPORTED_VERSION: i16 = 35;
 #[derive(Debug, Clone)]
 pub(crate) struct Connection {
     inner: Arc<Inner>,
-    /// Where its requests go while only they are written.
+    /// The queue for this handle's requests while it has exclusive use of the connection.
     turn: Option<mpsc::UnboundedSender<Frame>>,
 }
 
-/// A handle that does not keep the connection.
+/// A handle that does not keep the connection open.
 #[derive(Debug)]
 pub(crate) struct WeakConnection(Weak<Inner>);
 
 impl WeakConnection {
-    /// None when the last handle is dropped.
+    /// Returns `None` if the last strong handle has been dropped.
     pub(crate) fn upgrade(&self) -> Option<Connection> {
         let inner = self.0.upgrade()?;
         Some(Connection { inner, turn: None })
@@ -57,12 +57,12 @@ struct Inner {
     address: Arc<str>,
     client_id: StrBytes,
     versions: ApiVersions,
-    /// No longer to be used for anything new when it is over.
+    /// The SASL session. The connection takes no new requests once it has expired.
     session: Session,
-    /// To be reset when it is given up.
+    /// Kept so that the socket can be reset when the connection is abandoned.
     socket: Option<Socket>,
-    /// Not bounded here: every caller bounds the requests it has in flight, and a request is
-    /// queued at once so that requests leave in the order they were submitted.
+    /// Unbounded, because every caller limits its own in-flight requests, and queueing must not
+    /// block if requests are to be sent in submission order.
     outgoing: mpsc::UnboundedSender<Outgoing>,
     waiting: Arc<Waiting>,
     waits: Waits,
@@ -78,8 +78,8 @@ impl Drop for Inner {
 }
 
 impl Connection {
-    /// Connects to `address` (`host:port`), agrees on versions and logs in, within the connect
-    /// timeout; to get a token may take longer.
+    /// Connects to `address` (`host:port`), negotiates API versions and authenticates, all within
+    /// the connect timeout. Fetching an OAuth token does not count against it.
     pub(crate) async fn open(address: &str, config: &ClientConfig) -> Result<Connection> {
         let address: Arc<str> = address.into();
         let fail = |reason: String| Error::Connection {
@@ -93,7 +93,7 @@ impl Connection {
         let opening = async {
             let connecting = Connected::to(&address, config);
             let waits = Waits::new(config);
-            let stream = waits.watch(connecting, || fail("no answer yet".to_owned()));
+            let stream = waits.watch(connecting, || fail("no response yet".to_owned()));
             let stream = stream.await;
             let stream = stream.map_err(|e| fail(e.to_string()))?;
             let socket = stream.socket().map_err(|e| fail(e.to_string()))?;
@@ -112,15 +112,15 @@ impl Connection {
         }
     }
 
-    /// Before any handle is given away.
+    /// Mutable access, valid only before the handle is first cloned.
     fn own(&mut self) -> &mut Inner {
         match Arc::get_mut(&mut self.inner) {
             Some(inner) => inner,
-            None => unreachable!("no handle was given away yet"),
+            None => unreachable!("the connection has not been shared yet"),
         }
     }
 
-    /// Encrypts the stream if the client is set to.
+    /// Performs the TLS handshake if TLS is configured.
     async fn secure(
         address: Arc<str>,
         stream: Connected,
@@ -157,14 +157,17 @@ impl Connection {
                 let (reader, writer) = tokio::io::split(stream);
                 Ok(Connection::start(address, reader, writer, config))
             }
-            // A certificate that is not trusted stays so.
+            // Not retriable: the certificate will remain untrusted.
             Err(e) if e.kind() == std::io::ErrorKind::InvalidData => Err(Error::Authentication {
                 address,
                 reason: e.to_string(),
             }),
             Err(e) if e.kind() == std::io::ErrorKind::UnexpectedEof => Err(Error::Connection {
                 address,
-                reason: "the connection was closed when TLS began; does it speak TLS?".to_owned(),
+                reason:
+                    "the connection was closed during the TLS handshake; does the listener use \
+                     TLS?"
+                        .to_owned(),
             }),
             Err(e) => Err(Error::Connection {
                 address,
@@ -209,17 +212,16 @@ impl Connection {
         &self.inner.address
     }
 
-    /// Gives the connection up: every waiting request fails with `reason`.
+    /// Closes the connection. Every pending request fails with `reason`.
     pub(crate) fn close(&self, reason: &str) {
         self.inner.waiting.close(reason.to_owned());
     }
 
-    /// Gives a connection up whose broker does not answer. What has not arrived there must not
-    /// arrive any more: the system would go on sending it for minutes, and a commit of offsets
-    /// would come after later ones.
+    /// Closes the connection to an unresponsive broker and discards unsent data. Otherwise the
+    /// kernel would retransmit it for minutes, and an offset commit could arrive after later ones.
     fn abandon(&self, reason: String) {
         if let Some(socket) = &self.inner.socket {
-            // The socket is reset when it is closed.
+            // A zero linger time resets the socket on close.
             if let Err(error) = socket.set_linger(Some(Duration::ZERO)) {
                 tracing::debug!("{}: {error}", self.inner.address);
             }
@@ -239,8 +241,8 @@ impl Connection {
         WeakConnection(Arc::downgrade(&self.inner))
     }
 
-    /// A handle whose requests follow those that are queued now; what others ask waits until it is
-    /// dropped.
+    /// Returns a handle with exclusive use of the connection. Its requests follow those already
+    /// queued, and requests from other handles wait until it is dropped.
     pub(crate) fn take_turn(&self) -> Result<Connection> {
         let (sender, frames) = mpsc::unbounded_channel();
         let queued = self.inner.outgoing.send(Outgoing::Turn(frames));
@@ -251,10 +253,10 @@ impl Connection {
         })
     }
 
-    /// The highest version of `R` both sides speak, at most `max`.
+    /// Returns the highest version of `R`, up to `max`, that both sides support.
     ///
     /// # Errors
-    /// [`Error::Unsupported`] when there is none.
+    /// [`Error::Unsupported`] if there is no such version.
     pub(crate) fn version<R: Request>(&self, max: i16) -> Result<i16> {
         self.inner
             .versions
@@ -265,21 +267,21 @@ impl Connection {
             })
     }
 
-    /// Every API that the broker speaks, with its versions.
+    /// Returns every API that the broker supports, with its version range.
     pub(crate) fn api_ranges(&self) -> Vec<(i16, VersionRange)> {
         self.inner.versions.ranges()
     }
 
-    /// The level of a feature that the whole cluster has agreed on, if it has.
+    /// Returns the cluster's finalized level of a feature, if any.
     pub(crate) fn feature(&self, name: &str) -> Option<i16> {
         self.inner.versions.feature(name)
     }
 
-    /// Sends `request` and returns the answer.
+    /// Sends `request` and returns the response.
     ///
     /// # Errors
-    /// [`Error::Connection`] when no answer comes within `limit`, not counting a pause that the
-    /// broker has asked for; the connection is then closed, because a broker answers in order.
+    /// [`Error::Connection`] if no response arrives within `limit`, excluding throttle time. The
+    /// connection is then closed, because a broker responds in order.
     pub(crate) async fn send<R: Request + 'static>(
         &self,
         version: i16,
@@ -290,7 +292,7 @@ impl Connection {
         reply.wait(limit).await
     }
 
-    /// Queues `request` at once; requests leave in the order of these calls.
+    /// Queues `request` without blocking. Requests are sent in the order of these calls.
     pub(crate) fn submit<R: Request>(&self, version: i16, request: &R) -> Result<Reply<R>> {
         let (sender, frame) = oneshot::channel();
         let (id, bytes) = self.encode(version, request)?;
@@ -307,8 +309,8 @@ impl Connection {
         })
     }
 
-    /// Queues a request that gets no answer (Produce with `acks=0`); the receiver is told when it
-    /// is written, and dropped when it will not be.
+    /// Queues a request that has no response (Produce with `acks=0`). The receiver completes once
+    /// the request is written, and fails if it never will be.
     pub(crate) fn submit_unanswered<R: Request>(
         &self,
         version: i16,
@@ -345,7 +347,7 @@ impl Connection {
         if queued { Ok(()) } else { Err(self.closed()) }
     }
 
-    /// A frame with the request, and its correlation id.
+    /// Encodes the request and returns its correlation ID and frame.
     fn encode<R: Request>(&self, version: i16, request: &R) -> Result<(i32, BytesMut)> {
         let id = self.inner.waiting.next_id();
         let header = RequestHeader::default()
@@ -368,7 +370,7 @@ impl Connection {
         Ok((id, frame))
     }
 
-    /// A frame with all that comes before a request of so many bytes.
+    /// Starts a frame with the length prefix and header for a request body of `request_bytes`.
     fn begin(
         &self,
         header: &RequestHeader,
@@ -396,8 +398,8 @@ impl Connection {
             .map_err(|e| self.malformed(e.to_string()))
     }
 
-    /// A broker that does not know our version of ApiVersions answers in version 0 with what it
-    /// does know (KIP-511).
+    /// Negotiates API versions. A broker that does not support the client's ApiVersions version
+    /// responds in version 0 with the versions that it does support (KIP-511).
     async fn ask_versions(&self, limit: Duration) -> Result<ApiVersions> {
         let newest = <ApiVersionsRequest as kafka_protocol::protocol::Message>::VERSIONS.max;
         let mut version = newest;
@@ -409,7 +411,7 @@ impl Connection {
                     StrBytes::from_static_str(env!("CARGO_PKG_VERSION"));
             }
             let frame = self.submit(version, &request)?.awaited.frame(limit).await?;
-            // The correlation id, then the error code, in every version.
+            // Every version starts with the correlation ID and the error code.
             let refused = frame.get(4..6) == Some(&UNSUPPORTED_VERSION.to_be_bytes()[..]);
             let response: ApiVersionsResponse =
                 self.decode(frame, if refused { 0 } else { version })?;
@@ -436,7 +438,7 @@ impl Connection {
     }
 }
 
-/// The answer to come for a submitted request.
+/// The pending response to a submitted request.
 #[derive(Debug)]
 pub(crate) struct Reply<R> {
     awaited: Awaited,
@@ -457,8 +459,8 @@ impl<R: Request + 'static> Reply<R> {
     }
 }
 
-/// The frame of an answer to come. What is the same for all requests is not a method of [`Reply`], so
-/// that it is compiled once.
+/// A pending response frame. Holds the non-generic part of [`Reply`], so that it is compiled only
+/// once.
 #[derive(Debug)]
 struct Awaited {
     connection: Connection,
@@ -469,7 +471,7 @@ struct Awaited {
 impl Awaited {
     async fn frame(self, limit: Duration) -> Result<Bytes> {
         let (connection, api) = (self.connection.clone(), self.api);
-        // It waits for what was asked before, which tells of that itself.
+        // An exclusive request waits for earlier requests, which notify the wait hook themselves.
         if connection.turn.is_some() {
             return self.frame_within(limit).await;
         }
@@ -489,7 +491,8 @@ impl Awaited {
                 Ok(Err(_)) => return Err(self.connection.closed()),
                 Err(_) => {}
             }
-            // During a pause requests wait, here or in the broker's queue.
+            // Extend the deadline while throttled, since requests then wait here or in the broker's
+            // queue.
             let quiet_until = *self.connection.inner.waiting.quiet_until.lock();
             match quiet_until.map(|until| until + limit) {
                 Some(later) if later > deadline => deadline = later,
@@ -501,12 +504,14 @@ impl Awaited {
     }
 }
 
-/// What is said of a request that has waited long.
+/// Describes an overdue request for the wait hook.
 fn late(api: i16) -> String {
     match ApiKey::try_from(api) {
-        // These answers come when all members have asked.
-        Ok(ApiKey::JoinGroup | ApiKey::SyncGroup) => "the group waits for its members".to_owned(),
-        _ => format!("no answer to {} yet", named(&api)),
+        // These responses arrive only after all members have sent their requests.
+        Ok(ApiKey::JoinGroup | ApiKey::SyncGroup) => {
+            "the group is waiting for its members".to_owned()
+        }
+        _ => format!("no response to {} yet", named(&api)),
     }
 }
 
@@ -517,7 +522,7 @@ mod tests {
     use crate::waits::tests::Heard;
     use kafka_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 
-    /// A broker reads nothing during the pause that it has asked for.
+    /// A broker does not read from a connection while throttling it.
     #[tokio::test(start_paused = true)]
     async fn a_pause_that_the_broker_asks_for_is_kept_and_is_no_timeout() {
         const PAUSE: Duration = Duration::from_millis(300);
@@ -545,7 +550,7 @@ mod tests {
         let request = HeartbeatRequest::default();
         let error = connection.send(4, &request, limit).await.unwrap_err();
         assert!(error.is_silence(), "{error}");
-        let expected = "connection to mock:9000: no answer to Heartbeat yet";
+        let expected = "connection to mock:9000: no response to Heartbeat yet";
         let causes = heard.causes.lock();
         assert!(causes.iter().any(|told| told == expected), "{causes:?}");
     }

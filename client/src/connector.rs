@@ -1,4 +1,4 @@
-//! How connections are made: over TCP, or by what a [`Connector`] does instead.
+//! Opens connections over TCP or through a custom [`Connector`].
 
 use crate::config::ClientConfig;
 use futures_util::future::BoxFuture;
@@ -13,14 +13,14 @@ pub trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for S {}
 
-/// Makes connections by other means than TCP: through a proxy, or on a simulated network.
+/// Opens connections over a transport other than TCP, such as a proxy or a simulated network.
 pub trait Connector: Debug + Send + Sync {
-    /// Connects to `address` (`host:port`), as the bootstrap addresses or a broker give it.
-    /// Dropping the stream ends the connection.
+    /// Connects to `address` (`host:port`), which is a bootstrap server or a broker's advertised
+    /// address. Dropping the stream closes the connection.
     fn connect(&self, address: &str) -> BoxFuture<'static, io::Result<Box<dyn ByteStream>>>;
 }
 
-/// A connection of TCP, or another one.
+/// An open TCP or custom stream.
 pub(crate) enum Connected {
     Tcp(TcpStream),
     Other(Box<dyn ByteStream>),
@@ -36,7 +36,7 @@ impl Connected {
         Ok(Connected::Tcp(stream))
     }
 
-    /// A second handle of the socket, if there is one.
+    /// Returns a second handle to the TCP socket, if there is one.
     pub(crate) fn socket(&self) -> io::Result<Option<Socket>> {
         match self {
             Connected::Tcp(stream) => SockRef::from(stream).try_clone().map(Some),

@@ -1,13 +1,13 @@
-//! Messages: what Apache Kafka had for records before 0.11, in formats 0 and 1. Topics of that time
-//! may still have some, and brokers send them as they are.
+//! Decodes message sets (magic 0 and 1), the record format of Apache Kafka before 0.11. Old topics
+//! may still contain them, and brokers send them unconverted.
 //!
 //! ```text
 //! offset i64 | length i32 | CRC-32 u32 | magic i8 | attributes i8 | timestamp i64 (format 1) |
 //! key length i32 | key | value length i32 | value
 //! ```
-//! The CRC covers everything after itself; a length of -1 stands for null. Compressed messages are
-//! the value of another one, which has the offset of the last of them. In format 1 their own
-//! offsets count from where the set began when it was written (KIP-31).
+//! The CRC covers everything after itself; a length of -1 means null. Compressed messages are the
+//! value of a wrapper message, which carries the offset of the last inner message. With magic 1,
+//! inner offsets are relative to the start of the set as it was written (KIP-31).
 
 use super::{
     CODEC_MASK, DamagedBatch, FetchedBatch, LENGTH_PREFIX_BYTES, LOG_APPEND_TIME, MAGIC_AT,
@@ -19,14 +19,14 @@ use bytes::{Buf, Bytes};
 use crc_fast::{CrcAlgorithm, checksum};
 use tidelog_compression::Compression;
 
-/// Of a message in format 0.
+/// The timestamp of a magic 0 message.
 const NO_TIMESTAMP: i64 = -1;
 
 #[derive(Debug)]
 struct Message {
     offset: i64,
     magic: i8,
-    /// As far as format 2 has the same bits.
+    /// Only the bits that have the same meaning in magic 2.
     attributes: i16,
     timestamp_ms: i64,
     key: Option<Bytes>,
@@ -34,7 +34,7 @@ struct Message {
 }
 
 impl Message {
-    /// Takes the first message off a set. None when it is cut off.
+    /// Removes the first message from a set. Returns `None` if it is truncated.
     fn take(set: &mut Bytes) -> Result<Option<Message>, DamagedBatch> {
         let Some((offset, total)) = first_frame(set)? else {
             return Ok(None);
@@ -45,16 +45,16 @@ impl Message {
         };
         let magic = set[MAGIC_AT] as i8;
         if !(0..=1).contains(&magic) {
-            return Err(damaged("it is no message of format 0 or 1"));
+            return Err(damaged("not a message with magic 0 or 1"));
         }
         let mut fields = set.split_to(total).slice(LENGTH_PREFIX_BYTES..);
         let stored = fields.get_u32();
         if stored != checksum(CrcAlgorithm::Crc32IsoHdlc, &fields) as u32 {
-            return Err(damaged("its checksum is wrong"));
+            return Err(damaged("checksum mismatch"));
         }
         fields.advance(1);
         let attributes = i16::from(fields.get_i8());
-        let cut = || damaged("it is too short for what is in it");
+        let cut = || damaged("the message is shorter than its fields");
         let (known, timestamp_ms) = if magic == 0 {
             (CODEC_MASK, NO_TIMESTAMP)
         } else {
@@ -76,8 +76,11 @@ impl Message {
     }
 }
 
-/// The outer None: malformed; the inner: null.
-#[expect(clippy::option_option, reason = "malformed and null are two things")]
+/// The outer `None` means malformed; the inner one means null.
+#[expect(
+    clippy::option_option,
+    reason = "malformed and null are distinct results"
+)]
 fn get_bytes(fields: &mut Bytes) -> Option<Option<Bytes>> {
     match fields.try_get_i32().ok()? {
         -1 => Some(None),
@@ -88,8 +91,8 @@ fn get_bytes(fields: &mut Bytes) -> Option<Option<Bytes>> {
     }
 }
 
-/// Takes the first batch off fetched messages: one with compressed ones in it, or all that are not
-/// compressed up to the next such. None when the first message is cut off.
+/// Removes the first batch from a message set: either one compressed wrapper message, or all
+/// uncompressed messages up to the next wrapper. Returns `None` if the first message is truncated.
 pub(super) fn take_batch(set: &mut Bytes) -> Result<Option<FetchedBatch>, DamagedBatch> {
     let whole = set.clone();
     let Some(first) = Message::take(set)? else {
@@ -122,10 +125,10 @@ pub(super) fn take_batch(set: &mut Bytes) -> Result<Option<FetchedBatch>, Damage
     }))
 }
 
-/// Appends the records of a batch that [`take_batch`] has made, from offset `from` on.
+/// Appends the records at or after offset `from` of a batch returned by [`take_batch`].
 ///
 /// # Errors
-/// When the messages are malformed, or more than `max` bytes after decompression.
+/// Fails if the messages are malformed or decompress to more than `max` bytes.
 pub(super) fn read(
     batch: &FetchedBatch,
     place: &TopicPartition,
@@ -145,22 +148,24 @@ pub(super) fn read(
         batch.records.clone()
     };
     let mut messages = Vec::new();
-    // What is cut off at the end was never a record: the broker has not counted it either.
+    // Ignore a truncated final message. The broker did not count it as a record either.
     while let Some(message) = Message::take(&mut set)
-        .map_err(|inner| damaged(format!("a message in it is damaged: {}", inner.reason)))?
+        .map_err(|inner| damaged(format!("corrupt inner message: {}", inner.reason)))?
     {
         if compressed && message.is_compressed() {
-            return Err(damaged("a message in it is compressed again".to_owned()));
+            return Err(damaged("an inner message is compressed again".to_owned()));
         }
         messages.push(message);
     }
     let base_offset = match messages.last() {
         Some(last) if compressed && batch.magic == 1 => batch.last_offset - last.offset,
         Some(_) => 0,
-        None => return Err(damaged("there is no message in it".to_owned())),
+        None => return Err(damaged("the wrapper contains no messages".to_owned())),
     };
     if base_offset < 0 {
-        return Err(damaged("it begins before offset 0".to_owned()));
+        return Err(damaged(
+            "the inner messages start before offset 0".to_owned(),
+        ));
     }
     let appended = compressed && batch.attributes & LOG_APPEND_TIME != 0;
     for message in messages {
@@ -190,14 +195,14 @@ fn decompress(batch: &FetchedBatch, max: usize) -> std::io::Result<Vec<u8>> {
         Some(Compression::Lz4) if batch.magic == 0 => {
             Compression::Lz4.decompress(&with_right_checksum(&batch.records), max)
         }
-        // Zstandard came later than format 2.
+        // Zstandard was introduced after magic 2.
         Some(codec) if codec != Compression::Zstd => codec.decompress(&batch.records, max),
-        _ => Err(std::io::Error::other("its codec is unknown")),
+        _ => Err(std::io::Error::other("unknown compression codec")),
     }
 }
 
-/// An LZ4 frame with the checksum that its header should have. In format 0 clients took the frame's
-/// magic number into it, so readers may not look at it (KIP-57).
+/// Returns an LZ4 frame with its header checksum recomputed. With magic 0, clients wrongly included
+/// the frame's magic number in the checksum, so readers must ignore it (KIP-57).
 fn with_right_checksum(frame: &[u8]) -> Vec<u8> {
     const FLAGS_AT: usize = 4;
     const HAS_CONTENT_SIZE: u8 = 1 << 3;
@@ -206,14 +211,14 @@ fn with_right_checksum(frame: &[u8]) -> Vec<u8> {
         .get(FLAGS_AT)
         .is_some_and(|flags| flags & HAS_CONTENT_SIZE != 0);
     let checksum_at = if has_size { 14 } else { 6 };
-    // A shorter one is refused by who reads it.
+    // The decompressor rejects a shorter frame.
     if checksum_at < frame.len() {
         frame[checksum_at] = (xxh32(&frame[FLAGS_AT..checksum_at]) >> 8) as u8;
     }
     frame
 }
 
-/// XXH32 without a seed, of fewer than 16 bytes: longer ones begin otherwise.
+/// XXH32 with seed 0, valid only for inputs shorter than 16 bytes.
 fn xxh32(bytes: &[u8]) -> u32 {
     const PRIMES: [u32; 5] = [
         0x9e37_79b1,

@@ -7,7 +7,7 @@ use proptest::sample::Index;
 
 const APPENDED: u8 = LOG_APPEND_TIME as u8;
 
-/// A record with its offset and time.
+/// A record with its offset and timestamp.
 type Timed = (i64, i64, Option<Vec<u8>>, Option<Vec<u8>>);
 
 fn read_within(set: Vec<u8>, max: usize) -> Result<Vec<Timed>, DamagedBatch> {
@@ -26,7 +26,7 @@ fn read_all(set: Vec<u8>) -> Result<Vec<Timed>, DamagedBatch> {
     read_within(set, 1 << 20)
 }
 
-/// One message by the description, with these bytes behind magic and attributes.
+/// Frames a message according to the specification, with `rest` following the magic and attributes.
 fn framed(offset: i64, magic: u8, attributes: u8, rest: &[u8]) -> Vec<u8> {
     let covered = [&[magic, attributes], rest].concat();
     let crc = checksum(CrcAlgorithm::Crc32IsoHdlc, &covered) as u32;
@@ -51,11 +51,11 @@ fn message(magic: u8, attributes: u8, (offset, time, key, value): &Timed) -> Vec
     framed(*offset, magic, attributes, &rest)
 }
 
-/// A message with a compressed set in it.
+/// A wrapper message that contains a compressed set.
 fn wrapped(magic: u8, attributes: u8, codec: Compression, last: (i64, i64), set: &[u8]) -> Vec<u8> {
     let mut compressed = codec.compress(set, Vec::new()).unwrap();
     if magic == 0 && codec == Compression::Lz4 {
-        // The header's checksum, as wrong as it was then.
+        // Reproduce the wrong header checksum of old clients.
         compressed[6] = (xxh32(&compressed[..6]) >> 8) as u8;
     }
     let attributes = attributes | codec.id() as u8;
@@ -72,8 +72,8 @@ fn bytes_of(hex: &str) -> Vec<u8> {
         .collect()
 }
 
-/// The same three records, byte by byte as described, and as the classes of Apache Kafka's Java
-/// client 4.4 write them.
+/// The same three records, both encoded from the specification and as written by Apache Kafka's
+/// Java client 4.4.
 #[test]
 fn sets_that_others_have_written_are_read() {
     const NONE: i64 = NO_TIMESTAMP;
@@ -103,7 +103,7 @@ fn sets_that_others_have_written_are_read() {
              63608003a995b75cbe33724038cccf8104632288959f970a55c108c492ab5a96b42354fd070210a3a43c1faa
              880988c5e70a65be44352a19a41200d3ff45e06e000000",
         ),
-        // LZ4, in format 0 with the wrong checksum.
+        // LZ4; with magic 0, it has the wrong checksum.
         (
             [NONE; 3],
             "00000000000000070000006d196bc0e70003ffffffff0000005f04224d1860401a5000000012000100910500
@@ -148,7 +148,7 @@ struct Written {
     magic: u8,
     codec: Compression,
     appended: bool,
-    /// Each with the offsets before it that compaction has left out.
+    /// Each record with the number of offsets that compaction removed before it.
     records: Vec<(i64, Timed)>,
 }
 
@@ -166,8 +166,8 @@ fn written() -> impl Strategy<Value = Written> {
     )
 }
 
-/// The bytes of these messages, and what is to be read: with each record the bytes up to the end of
-/// the message that has it.
+/// Returns the encoded messages and the expected records, each paired with the end position of its
+/// enclosing message.
 fn encode(sets: Vec<Written>, mut next: i64) -> (Vec<u8>, Vec<(usize, Timed)>) {
     let mut bytes = Vec::new();
     let mut expected = Vec::new();
@@ -233,7 +233,7 @@ proptest! {
         prop_assert!(read_all(bytes).is_err());
     }
 
-    /// Whatever is sent with a valid checksum, reading it ends without a panic.
+    /// Decoding arbitrary data with a valid checksum does not panic.
     #[test]
     fn noise_is_an_error_or_some_records(
         noise in vec(any::<u8>(), 8..200),
@@ -273,7 +273,7 @@ fn what_no_broker_writes_is_refused() {
     assert!(reason.contains("before offset 0"), "{reason}");
 }
 
-/// A topic that was written to through the years.
+/// A partition that contains both legacy messages and record batches.
 #[test]
 fn batches_follow_messages() {
     let old = message(0, 0, &(0, 0, None, Some(b"old".to_vec())));

@@ -6,37 +6,37 @@ use crate::group::{CommittedOffset, Group};
 use crate::topic_partition::TopicPartition;
 use std::collections::BTreeMap;
 
-/// Commits offsets for the group of the [`Consumer`](crate::Consumer) it is of, from anywhere;
-/// clones are the same member.
+/// A handle that commits offsets for a [`Consumer`](crate::Consumer)'s group from any task. All
+/// clones commit as the same member.
 #[derive(Debug, Clone)]
 pub struct Committer {
     pub(crate) group: Group,
 }
 
 impl Committer {
-    /// The generation of the group that the member is in, or its epoch in the protocol of KIP-848;
-    /// None while it is in none.
+    /// Returns the member's generation (its member epoch under KIP-848), or `None` while it is not
+    /// in the group.
     pub fn generation(&self) -> Option<i32> {
         let generation = self.group.identity.lock().generation;
-        // One that begins to join by KIP-848 has epoch 0.
+        // Under KIP-848, a member that is still joining has epoch 0.
         generation.filter(|&generation| generation > 0)
     }
 
-    /// Commits the offset of the next record to read of each partition.
+    /// Commits, for each partition, the offset of the next record to read.
     ///
     /// # Errors
-    /// [`Error::Rebalanced`](crate::Error::Rebalanced) when one of the partitions belongs to
-    /// another member by now; [`Error::Timeout`](crate::Error::Timeout) when the coordinator could
-    /// not be reached for the call timeout.
+    /// [`Error::Rebalanced`](crate::Error::Rebalanced) if a partition now belongs to another
+    /// member; [`Error::Timeout`](crate::Error::Timeout) if the coordinator was unreachable for the
+    /// call timeout.
     #[boxed]
     pub async fn commit(&self, offsets: &BTreeMap<TopicPartition, i64>) -> Result<()> {
         self.group.commit(offsets).await
     }
 
-    /// What the group has committed for these partitions; those without a commit are left out.
+    /// Returns the group's committed offsets for these partitions, omitting partitions without one.
     ///
     /// # Errors
-    /// When the coordinator cannot be asked before the call's deadline.
+    /// Fails if the coordinator cannot be reached before the call's deadline.
     #[boxed]
     pub async fn committed(
         &self,

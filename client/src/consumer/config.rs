@@ -1,29 +1,29 @@
-//! How records are fetched, and how a group is joined.
+//! Fetch and group settings of the consumer.
 
 use crate::error::{Error, Result};
 use crate::group::Assignor;
 use std::time::Duration;
 
-/// Where to begin when a group has committed nothing for a partition, or when the position is not,
-/// or no longer, in it.
+/// Where to start when the group has no committed offset for a partition, or the position is out of
+/// range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum OffsetReset {
     /// [`Consumer::next`](crate::Consumer::next) fails.
     Fail,
-    /// At the first record that is kept, so that nothing is left out.
+    /// At the log start offset, so that no record is skipped.
     #[default]
     Earliest,
     /// After the last record.
     Latest,
 }
 
-/// Which records of transactions are handed out.
+/// The isolation level, which controls the visibility of transactional records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Isolation {
-    /// All, also those of transactions that are still open or were aborted.
+    /// Returns all records, including those of open and aborted transactions.
     #[default]
     ReadUncommitted,
-    /// Those of committed transactions, and those written without one.
+    /// Returns only non-transactional records and those of committed transactions.
     ReadCommitted,
 }
 
@@ -36,52 +36,54 @@ impl Isolation {
     }
 }
 
-/// Who decides which member of a group reads what.
+/// The group protocol, which determines where partitions are assigned.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum GroupProtocol {
-    /// A member, by one of these assignors: the first that every member of the group has.
+    /// The classic protocol: one member assigns partitions, using the first of these assignors that
+    /// all members support.
     Classic {
-        /// In order of preference. Partitions are kept through a rebalance only when all of them
-        /// are cooperative; else everything is given back first, as older members expect.
+        /// The assignors in order of preference. Partitions are retained during a rebalance only if
+        /// all assignors are cooperative; otherwise all are revoked first, as older members expect.
         assignors: Vec<Assignor>,
     },
-    /// The broker (KIP-848): no member waits for another.
+    /// The consumer protocol (KIP-848): the broker assigns partitions, and members do not wait for
+    /// each other.
     Consumer {
-        /// The broker's assignor (`uniform` or `range`); None: its default.
+        /// The server-side assignor (`uniform` or `range`). `None` uses the broker's default.
         assignor: Option<String>,
     },
 }
 
-/// How to be a member of a consumer group.
+/// Consumer group membership settings.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct GroupConfig {
-    /// The group's name.
+    /// The group ID.
     pub group_id: String,
-    /// A name that stays with this member through restarts: within the session timeout it gets the
-    /// same partitions back without a rebalance (KIP-345).
+    /// The static member ID, which survives restarts. A member that returns within the session
+    /// timeout gets its partitions back without a rebalance (KIP-345).
     pub instance_id: Option<String>,
-    /// Who assigns.
+    /// The group protocol.
     pub protocol: GroupProtocol,
-    /// Without a heartbeat for so long the group gives the member's partitions to others. With
-    /// [`GroupProtocol::Consumer`] the broker's setting holds.
+    /// The time without a heartbeat after which the group reassigns the member's partitions. With
+    /// [`GroupProtocol::Consumer`], the broker's setting applies instead.
     pub session_timeout: Duration,
-    /// Between heartbeats; a third of the session timeout or less. With
-    /// [`GroupProtocol::Consumer`] the broker's setting holds.
+    /// The time between heartbeats; use at most a third of the session timeout. With
+    /// [`GroupProtocol::Consumer`], the broker's setting applies instead.
     pub heartbeat_interval: Duration,
-    /// The longest time between two calls of [`Consumer::next`](crate::Consumer::next); afterwards
-    /// the member leaves the group, and joins it again at the next call.
+    /// The maximum time between calls of [`Consumer::next`](crate::Consumer::next). If it is
+    /// exceeded, the member leaves the group and rejoins on the next call.
     pub max_poll_interval: Duration,
-    /// How often to commit what was handed out before the last call of
-    /// [`Consumer::next`](crate::Consumer::next); None: only by
-    /// [`Consumer::commit`](crate::Consumer::commit).
+    /// The interval for committing the records returned before the latest call of
+    /// [`Consumer::next`](crate::Consumer::next). With `None`, only
+    /// [`Consumer::commit`](crate::Consumer::commit) commits.
     pub auto_commit: Option<Duration>,
 }
 
 impl GroupConfig {
-    /// A member of `group_id` in the classic protocol, with the cooperative sticky assignor,
-    /// committing every five seconds.
+    /// Creates the settings for a member of `group_id` that uses the classic protocol and the
+    /// cooperative sticky assignor, and auto-commits every five seconds.
     pub fn new(group_id: impl Into<String>) -> GroupConfig {
         GroupConfig {
             group_id: group_id.into(),
@@ -110,7 +112,7 @@ impl GroupConfig {
         self
     }
 
-    /// The classic protocol with these assignors, in order of preference.
+    /// Selects the classic protocol with these assignors, in order of preference.
     #[must_use]
     pub fn with_assignors(self, assignors: impl Into<Vec<Assignor>>) -> GroupConfig {
         self.with_protocol(GroupProtocol::Classic {
@@ -118,14 +120,13 @@ impl GroupConfig {
         })
     }
 
-    /// The broker assigns (KIP-848), by its default assignor.
+    /// Selects the consumer protocol (KIP-848) with the broker's default assignor.
     #[must_use]
     pub fn assigned_by_broker(self) -> GroupConfig {
         self.with_protocol(GroupProtocol::Consumer { assignor: None })
     }
 
-    /// Sets [`GroupConfig::session_timeout`], and the heartbeat interval to a third of it if it is
-    /// longer than that.
+    /// Sets [`GroupConfig::session_timeout`] and caps the heartbeat interval at a third of it.
     #[must_use]
     pub fn with_session_timeout(mut self, timeout: Duration) -> GroupConfig {
         self.session_timeout = timeout;
@@ -165,35 +166,35 @@ impl GroupConfig {
         }
         match &self.protocol {
             GroupProtocol::Classic { assignors } if assignors.is_empty() => {
-                bad("assignors", "names none")
+                bad("assignors", "must not be empty")
             }
             _ => Ok(()),
         }
     }
 }
 
-/// How records are fetched.
+/// Consumer settings.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct ConsumerConfig {
     /// How long a broker may wait for `bytes_min`.
     pub wait_max: Duration,
-    /// How many bytes an answer should have, else the broker waits for more.
+    /// The minimum response size in bytes that the broker waits for.
     pub bytes_min: usize,
-    /// Of one answer; exceeded only by a single larger batch.
+    /// The maximum size of a fetch response. Only a single larger batch can exceed it.
     pub bytes_max: usize,
-    /// Of one partition in an answer.
+    /// The maximum bytes per partition in a fetch response.
     pub partition_bytes_max: usize,
-    /// Fetched and not handed out yet, over all brokers, as compressed on the wire; exceeded only
-    /// by a single larger batch a broker.
+    /// The maximum compressed size of the records prefetched from all brokers and not yet returned.
+    /// Only a single larger batch per broker can exceed it.
     pub prefetch_bytes_max: usize,
-    /// A batch that becomes larger than this when decompressed is refused.
+    /// A batch that decompresses to more than this is rejected.
     pub decompressed_batch_bytes_max: usize,
-    /// Where to begin without a usable offset.
+    /// Where to start without a valid offset.
     pub offset_reset: OffsetReset,
-    /// Which records of transactions to read.
+    /// The isolation level.
     pub isolation: Isolation,
-    /// The group to be a member of, for [`Consumer::subscribe`](crate::Consumer::subscribe) and for
+    /// The consumer group, required for [`Consumer::subscribe`](crate::Consumer::subscribe) and for
     /// committing.
     pub group: Option<GroupConfig>,
 }
@@ -215,7 +216,7 @@ impl Default for ConsumerConfig {
 }
 
 impl ConsumerConfig {
-    /// Defaults, as a member of this group.
+    /// Creates the default settings for a member of this group.
     pub fn group(group: GroupConfig) -> ConsumerConfig {
         ConsumerConfig::default().with_group(group)
     }
@@ -248,7 +249,7 @@ impl ConsumerConfig {
         self
     }
 
-    /// Sets [`ConsumerConfig::bytes_max`], of one answer.
+    /// Sets [`ConsumerConfig::bytes_max`].
     #[must_use]
     pub fn with_bytes_max(mut self, bytes: usize) -> ConsumerConfig {
         self.bytes_max = bytes;

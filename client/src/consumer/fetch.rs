@@ -1,4 +1,4 @@
-//! One Fetch request to one leader, and what it answers for each partition.
+//! Sends one Fetch request to a leader and splits the response by partition.
 
 use super::{ConsumerConfig, Isolation};
 use crate::batch::{FetchedBatch, skip_aborted, split_batches};
@@ -12,15 +12,15 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// From this version on topics are named by their id.
+/// The first version that identifies topics by ID.
 const FIRST_VERSION_BY_ID: i16 = 13;
-/// From this version on the leader epoch is in the request.
+/// The first version whose request carries the leader epoch.
 const FIRST_VERSION_WITH_EPOCH: i16 = 9;
 
-/// What to fetch of one partition.
+/// One partition to fetch.
 #[derive(Debug)]
 pub(crate) struct Target {
-    /// Of the partition in the fetcher.
+    /// The partition's ID in the fetcher.
     pub id: u64,
     pub topic: Arc<str>,
     pub topic_id: Uuid,
@@ -29,23 +29,23 @@ pub(crate) struct Target {
     pub offset: i64,
 }
 
-/// What a partition has from the asked offset on.
+/// The data fetched from one partition, starting at the requested offset.
 #[derive(Debug)]
 pub(crate) struct Answer {
-    /// The topic that the broker answered for; nil when it was asked by name.
+    /// The topic ID in the response; nil if the request used topic names.
     pub topic_id: Uuid,
     pub batches: VecDeque<FetchedBatch>,
     pub high_watermark: i64,
-    /// The end for who reads committed records only.
+    /// The end offset for `read_committed` consumers.
     pub last_stable_offset: i64,
 }
 
 #[derive(Debug)]
 pub(crate) struct FetchDone {
     pub broker: i32,
-    /// What was asked to be the most bytes of the answer.
+    /// The request's maximum response size.
     pub reserved_bytes: usize,
-    /// The partition's id, the offset asked for, and the answer.
+    /// The fetcher's partition ID, the requested offset and the result, per partition.
     pub answers: Vec<(u64, i64, Result<Answer>)>,
 }
 
@@ -149,7 +149,8 @@ fn read_answers(
             let named = by_name.remove(&(target.topic.to_string(), target.partition));
             named.map(|data| (Uuid::nil(), data))
         });
-        // A broker leaves out what has nothing new only in fetch sessions, which this does not use.
+        // A broker omits unchanged partitions only in fetch sessions, which this client does not
+        // use.
         if let Some((topic_id, data)) = data {
             let answer = read_answer(target, topic_id, data, config);
             answers.push((target.id, target.offset, answer));
@@ -189,7 +190,7 @@ fn read_answer(
         let aborted = aborted.map(|a| (a.producer_id.0, a.first_offset));
         skip_aborted(&mut batches, aborted.collect());
     }
-    // The first batch may begin before the offset, and in a compacted partition after it.
+    // The first batch may start before the requested offset or, in a compacted partition, after it.
     let wanted = batches
         .into_iter()
         .filter(|b| b.last_offset >= target.offset);

@@ -1,9 +1,9 @@
-//! The consumer: reads partitions in offset order, from their leaders, by long polls. Which ones is
-//! said by the caller ([`Consumer::assign`]) or agreed upon in a group ([`Consumer::subscribe`]).
+//! The consumer. It reads partitions in offset order by long-polling their leaders. Partitions are
+//! assigned either by the caller ([`Consumer::assign`]) or by a group ([`Consumer::subscribe`]).
 //!
-//! `fetcher` fetches ahead, `fetch` is one request and its answer, `trouble` when a caller is told
-//! of what cannot be read, `membership` the consumer's part in a group, `committer` commits,
-//! `config` the settings, `hook` what a caller is told of rebalances.
+//! `fetcher` prefetches records, `fetch` sends one Fetch request, and `fetch_errors` decides when
+//! to report a failure. `membership` handles group membership, `committer` commits offsets, and
+//! `hook` notifies the caller of rebalances.
 
 mod committer;
 mod config;
@@ -36,34 +36,35 @@ use std::sync::Arc;
 pub struct Fetched {
     /// The topic's name.
     pub topic: Arc<str>,
-    /// The id of the topic that these records are of; another when a deleted topic's name came
-    /// back. All zero when the broker is too old to fetch by id (before Kafka 3.1, KIP-516).
+    /// The topic ID, which changes if the topic is deleted and recreated. All zeros if the broker
+    /// cannot fetch by ID (before Kafka 3.1, KIP-516).
     pub topic_id: [u8; 16],
     /// The partition.
     pub partition: i32,
-    /// Empty when there is only the end to report, or nothing but control records.
+    /// The records. Empty if this only reports the end of the partition, or if only control records
+    /// were fetched.
     pub records: Vec<ConsumerRecord>,
-    /// Where the next records of this partition will start.
+    /// The offset at which the partition's next records start.
     pub next_offset: i64,
     /// The first offset that is not committed yet.
     pub high_watermark: i64,
-    /// The end for this consumer: the high watermark, or with [`Isolation::ReadCommitted`] the
-    /// first offset of a transaction that is still open.
+    /// The end offset for this consumer: the high watermark or, with [`Isolation::ReadCommitted`],
+    /// the first offset of the oldest open transaction.
     pub last_stable_offset: i64,
 }
 
 impl Fetched {
-    /// No record for this consumer follows, as the leader saw it.
+    /// Whether the consumer had reached the end of the partition when the leader responded.
     pub fn at_end(&self) -> bool {
         self.next_offset >= self.last_stable_offset
     }
 }
 
-/// Reads records of partitions it is given, or of those its group gives it.
+/// Reads records from manually assigned partitions or as a member of a consumer group.
 ///
-/// Whatever [`Consumer::next`] or [`Consumer::next_record`] has handed out counts as dealt with
-/// when either is called again: that, and never more, is what automatic commits tell the group.
-/// Call [`Consumer::close`] at the end to commit the rest and to leave the group at once.
+/// Records returned by [`Consumer::next`] or [`Consumer::next_record`] count as processed once
+/// either method is called again. Auto-commit commits only processed records. Call
+/// [`Consumer::close`] at the end to commit the remainder and leave the group immediately.
 ///
 /// ```no_run
 /// # async fn example() -> tidelog_client::Result<()> {
@@ -86,9 +87,9 @@ pub struct Consumer {
     fetcher: Fetcher,
     member: Option<Member>,
     hook: hook::Hook,
-    /// Being handed out record by record.
+    /// The records that `next_record` is returning one at a time.
     current: Option<Current>,
-    /// Handed out last, and settled with the next call.
+    /// The partition whose records were returned last. The next call marks them as processed.
     last: Option<u64>,
 }
 
@@ -100,9 +101,11 @@ struct Current {
 }
 
 impl Consumer {
+    /// Connects to the cluster.
+    ///
     /// # Errors
-    /// [`Error::NoBroker`] when no bootstrap address answers, [`Error::Config`] for settings that
-    /// cannot work.
+    /// [`Error::NoBroker`] if no bootstrap server responds; [`Error::Config`] if the configuration
+    /// is invalid.
     #[boxed]
     pub async fn new(client: ClientConfig, config: ConsumerConfig) -> Result<Consumer> {
         config.check()?;
@@ -118,11 +121,11 @@ impl Consumer {
         })
     }
 
-    /// Reads these partitions from now on, and no others, without being a member of a group. With
-    /// a [`ConsumerConfig::group`] offsets can be committed for it all the same.
+    /// Replaces the assignment with these partitions, without joining a group. Offsets can still be
+    /// committed if [`ConsumerConfig::group`] is set.
     ///
     /// # Errors
-    /// When a topic or partition does not exist.
+    /// Fails if a topic or partition does not exist.
     pub async fn assign<T: Into<Arc<str>>>(
         &mut self,
         partitions: impl IntoIterator<Item = (T, i32, StartPosition)>,
@@ -135,11 +138,11 @@ impl Consumer {
         Ok(())
     }
 
-    /// Reads these partitions as well as those that were assigned before.
+    /// Adds these partitions to the manual assignment.
     ///
     /// # Errors
-    /// When a topic or partition does not exist, and [`Error::Config`] when a group says what is
-    /// read.
+    /// Fails if a topic or partition does not exist, and with [`Error::Config`] if the consumer has
+    /// a subscription.
     pub async fn assign_also<T: Into<Arc<str>>>(
         &mut self,
         partitions: impl IntoIterator<Item = (T, i32, StartPosition)>,
@@ -147,7 +150,7 @@ impl Consumer {
         if self.member.as_ref().is_some_and(Member::has_joined) {
             return Err(Error::Config {
                 setting: "assign_also",
-                reason: "does not go with a subscription".to_owned(),
+                reason: "cannot be combined with a subscription".to_owned(),
             });
         }
         for (place, start) in existing(&self.cluster, partitions).await? {
@@ -156,7 +159,7 @@ impl Consumer {
         Ok(())
     }
 
-    /// Reads these partitions no longer, and the others on.
+    /// Removes these partitions from the assignment.
     pub fn unassign<'a>(&mut self, partitions: impl IntoIterator<Item = &'a TopicPartition>) {
         for place in partitions {
             self.drop_current(place);
@@ -164,19 +167,19 @@ impl Consumer {
         }
     }
 
-    /// The indexes of a topic's partitions.
+    /// Returns a topic's partition indexes.
     ///
     /// # Errors
-    /// When the topic does not exist.
+    /// Fails if the topic does not exist.
     pub async fn partitions(&self, topic: &str) -> Result<Vec<i32>> {
         let info = self.cluster.topic(topic, false).await?;
         Ok(info.partitions.iter().map(|p| p.index).collect())
     }
 
-    /// The offset of each place.
+    /// Looks up the offset for each (topic, partition, position).
     ///
     /// # Errors
-    /// When one cannot be found before the call's deadline.
+    /// Fails if an offset cannot be found before the call's deadline.
     pub async fn offsets(
         &self,
         places: impl IntoIterator<Item = (String, i32, StartPosition)>,
@@ -187,16 +190,17 @@ impl Consumer {
         Ok(found.into_iter().map(|((t, p), o)| (t, p, o)).collect())
     }
 
-    /// Waits for the next records, or for the end of a partition, told once each time it is
-    /// reached. Goes on through leader changes, lost connections and rebalances, and with the other
-    /// partitions when one has no leader. Dropping the future loses nothing. What was handed out
-    /// before counts as dealt with.
+    /// Waits for the next records or for the end of a partition, which is reported once each time
+    /// it is reached. Marks previously returned records as processed.
+    ///
+    /// Continues across leader changes, lost connections and rebalances, and keeps reading the
+    /// other partitions while one has no leader. This method is cancel safe.
     ///
     /// # Errors
-    /// [`Error::Timeout`] when nothing could be reached for the call timeout, or when the leader of
-    /// one partition has refused to read it for so long, whatever comes of the others; and what
-    /// does not pass by itself: a deleted topic, a damaged batch, an offset out of range, a
-    /// membership taken over by another. Calling again goes on where this ended.
+    /// [`Error::Timeout`] if no broker was reachable for the call timeout, or if one partition's
+    /// leader rejected fetches for that long, even while other partitions progress. Also fails on
+    /// non-retriable errors: a deleted topic, a corrupt batch, an offset out of range, or a member
+    /// fenced by another instance. The next call resumes where this one stopped.
     pub async fn next(&mut self) -> Result<Fetched> {
         self.settle();
         if let Some(current) = self.current.take() {
@@ -210,7 +214,7 @@ impl Consumer {
         Ok(fetched)
     }
 
-    /// Waits for the next record. As [`Consumer::next`], record by record.
+    /// Like [`Consumer::next`], but returns one record at a time.
     ///
     /// # Errors
     /// As [`Consumer::next`].
@@ -232,7 +236,7 @@ impl Consumer {
             let (id, mut fetched) = self.fetch().await?;
             let records = std::mem::take(&mut fetched.records).into_iter();
             if records.len() == 0 {
-                // Nothing but control records: nobody has to deal with those.
+                // Only control records were fetched, which need no processing.
                 self.hand_out(id, fetched.next_offset);
                 self.settle();
             }
@@ -244,7 +248,8 @@ impl Consumer {
         }
     }
 
-    /// The records of each [`Consumer::next`] as a stream without end. After an error it goes on.
+    /// Returns the results of [`Consumer::next`] as an endless stream, which continues after an
+    /// error.
     pub fn batches(&mut self) -> impl Stream<Item = Result<Fetched>> + Send + '_ {
         stream::unfold(self, |consumer| async move {
             let next = consumer.next().await;
@@ -252,7 +257,8 @@ impl Consumer {
         })
     }
 
-    /// Each [`Consumer::next_record`] as a stream without end. After an error it goes on.
+    /// Returns the results of [`Consumer::next_record`] as an endless stream, which continues after
+    /// an error.
     pub fn records(&mut self) -> impl Stream<Item = Result<ConsumerRecord>> + Send + '_ {
         stream::unfold(self, |consumer| async move {
             let next = consumer.next_record().await;
@@ -260,7 +266,7 @@ impl Consumer {
         })
     }
 
-    /// Fetches what comes next, looking after the group meanwhile.
+    /// Waits for the next fetched records while handling rebalances and auto-commits.
     #[boxed]
     async fn fetch(&mut self) -> Result<(u64, Fetched)> {
         let _polling = self.member.as_ref().and_then(Member::polling);
@@ -287,12 +293,12 @@ impl Consumer {
         }
     }
 
-    /// What was handed out last is dealt with.
+    /// Marks the records returned last as processed.
     fn settle(&mut self) {
         if let Some(id) = self.last.take()
             && let Some(partition) = self.fetcher.by_id(id)
         {
-            // None after a seek: then what was dealt with before stays as it is.
+            // The position is `None` after a seek; the processed offset then stays unchanged.
             partition.settled = partition.position.or(partition.settled);
         }
         if let Some(member) = &mut self.member {
@@ -300,7 +306,7 @@ impl Consumer {
         }
     }
 
-    /// Forgets the rest of what is handed out record by record, unless it is of another partition.
+    /// Discards the records buffered for `next_record` if they belong to this partition.
     fn drop_current(&mut self, place: &TopicPartition) {
         let fetched = self.current.as_ref().map(|current| &current.fetched);
         if fetched.is_some_and(|f| f.topic == place.topic && f.partition == place.partition) {
@@ -308,20 +314,20 @@ impl Consumer {
         }
     }
 
-    /// What is read now, assigned by the caller or by the group.
+    /// Returns the current assignment, whether manual or from the group.
     pub fn assignment(&self) -> Vec<TopicPartition> {
         self.fetcher.partitions().map(|p| p.place.clone()).collect()
     }
 
-    /// The next offset to be handed out of a partition; None while it is looked up, or when the
-    /// partition is not read.
+    /// Returns the offset of a partition's next record, or `None` while the offset is being looked
+    /// up or if the partition is not assigned.
     pub fn position(&self, partition: &TopicPartition) -> Option<i64> {
         self.fetcher.get(partition)?.position
     }
 
-    /// The next offsets to be handed out, of all partitions of which anything was: what
-    /// [`Transaction::send_offsets`](crate::Transaction::send_offsets) commits when all that was
-    /// handed out is dealt with.
+    /// Returns the position of every partition from which records have been returned. Pass these to
+    /// [`Transaction::send_offsets`](crate::Transaction::send_offsets) after processing all
+    /// returned records.
     pub fn positions(&mut self) -> BTreeMap<TopicPartition, i64> {
         self.settle();
         let known = self.fetcher.partitions().filter_map(|partition| {
@@ -331,8 +337,8 @@ impl Consumer {
         known.collect()
     }
 
-    /// How many offsets are between what is handed out of each partition and its end, as its leader
-    /// last said it. Partitions of which nothing was fetched yet are left out.
+    /// Returns the distance from each partition's position to its end offset, as last reported by
+    /// the leader. Omits partitions that have not been fetched yet.
     pub fn lag(&self) -> BTreeMap<TopicPartition, i64> {
         let known = self.fetcher.partitions().filter_map(|partition| {
             let lag = partition.end? - partition.position?;
@@ -341,10 +347,10 @@ impl Consumer {
         known.collect()
     }
 
-    /// Goes on from another place. What was fetched of the partition is forgotten.
+    /// Moves a partition's position and discards its prefetched records.
     ///
     /// # Errors
-    /// [`Error::Config`] when the partition is not assigned.
+    /// [`Error::Config`] if the partition is not assigned.
     pub fn seek(&mut self, partition: &TopicPartition, to: StartPosition) -> Result<()> {
         self.drop_current(partition);
         if self.fetcher.seek(partition, to) {
@@ -356,8 +362,9 @@ impl Consumer {
         })
     }
 
-    /// Hands out nothing of these partitions until [`Consumer::resume`]; the membership in a group
-    /// is kept as long as [`Consumer::next`] is called. Partitions that are not read are left out.
+    /// Stops returning records of these partitions until [`Consumer::resume`]. The consumer stays
+    /// in its group as long as [`Consumer::next`] is called. Partitions that are not assigned are
+    /// ignored.
     pub fn pause<'a>(&mut self, partitions: impl IntoIterator<Item = &'a TopicPartition>) {
         for place in partitions {
             self.drop_current(place);
@@ -365,7 +372,7 @@ impl Consumer {
         }
     }
 
-    /// Goes on where [`Consumer::pause`] stopped.
+    /// Resumes partitions where [`Consumer::pause`] stopped them.
     pub fn resume<'a>(&mut self, partitions: impl IntoIterator<Item = &'a TopicPartition>) {
         for place in partitions {
             if let Some(partition) = self.fetcher.get_mut(place) {
@@ -375,7 +382,7 @@ impl Consumer {
     }
 }
 
-/// Places with where to start in them, all of which exist.
+/// Checks that the partitions exist and returns them with their start positions.
 async fn existing<T: Into<Arc<str>>>(
     cluster: &Cluster,
     partitions: impl IntoIterator<Item = (T, i32, StartPosition)>,
@@ -390,7 +397,7 @@ async fn existing<T: Into<Arc<str>>>(
     for (topic, partition, start) in partitions {
         let mut info = cluster.topic(&topic, false).await?;
         if info.partition(partition).is_none() {
-            // It may have got more since it was looked at.
+            // Partitions may have been added since the metadata was cached.
             info = cluster.topic_now(&topic).await?;
         }
         if info.partition(partition).is_none() {
