@@ -22,8 +22,8 @@ use tidelog_storage::log::{
 };
 use tokio::sync::Notify;
 
-/// What a replica is opened with. `replicas[0]` is the preferred leader, `founders[0]` forms the
-/// group.
+/// Parameters for opening a replica. `replicas[0]` is the preferred leader, and `founders[0]`
+/// bootstraps the group.
 #[derive(Debug, Clone)]
 pub struct PartitionSpec {
     pub group: GroupId,
@@ -32,16 +32,16 @@ pub struct PartitionSpec {
     pub partition: i32,
     pub dir: PathBuf,
     pub replicas: Vec<BrokerId>,
-    /// The group's first voters, as long as this broker has been one ever since; empty on a broker
-    /// whose replica came later: it learns from the others and forms nothing.
+    /// The group's initial voters, if this broker has had a replica ever since. Empty on a replica
+    /// that was added later, which learns from the others and never bootstraps.
     pub founders: Vec<BrokerId>,
-    /// Producers that have never written here begin at sequence 0. The same on all replicas, for
-    /// good.
+    /// Whether producers that have never written to this partition must start at sequence 0. The
+    /// same on all replicas, and never changed.
     pub first_sequences: bool,
     pub config: LogConfig,
 }
 
-/// The answer to a committed produce request of one partition.
+/// The result of a committed produce request for one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Appended {
     /// Offset of the first record; for a duplicate, the offset it got the first time.
@@ -49,13 +49,13 @@ pub struct Appended {
     pub log_start_offset: i64,
 }
 
-/// Resolves when the command is committed and applied here, or refused.
+/// Resolves when the command is committed and applied locally, or rejected.
 pub type Proposal = Pin<Box<dyn Future<Output = Result<Appended, ProposeError>> + Send>>;
 
-/// The same for a change of a share group's progress.
+/// Like [`Proposal`], for a change to a share group's state.
 pub type ShareProposal = Pin<Box<dyn Future<Output = Result<u64, ProposeError>> + Send>>;
 
-/// This replica's part in its group.
+/// This replica's role in its group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
     /// Leads in `epoch`. `ready` once it has applied everything committed in earlier epochs; only
@@ -73,9 +73,9 @@ pub struct Partition {
     pub(crate) log: Arc<PartitionLog>,
     pub(crate) group: Arc<Group>,
     pub(crate) transport: Arc<Transport>,
-    /// Batches that are on their way into the log.
+    /// Predicts the offsets of in-flight batches.
     pub(crate) coming: Coming,
-    /// Damaged records are being replaced.
+    /// A repair of corrupt records is in progress.
     pub(crate) mending: AtomicBool,
     /// The followers' progress while this replica leads. Locked before the group's state.
     pub(crate) in_sync: Mutex<Tracker>,
@@ -85,7 +85,7 @@ pub struct Partition {
 }
 
 impl Partition {
-    /// What it was opened with.
+    /// The parameters that the replica was opened with.
     pub fn spec(&self) -> &PartitionSpec {
         &self.spec
     }
@@ -101,9 +101,10 @@ impl Partition {
         self.propose_command(Command::Produce(batch))
     }
 
-    /// The same, and tells `ahead` at which offset the batch will be, where that is as good as
-    /// certain: what it proposes for this partition is written together with the batch. Only when
-    /// that is committed does the log say for sure what is there. `header` is the batch's.
+    /// Like [`Partition::propose`], and calls `on_offset` with the batch's predicted offset if that
+    /// is all but certain. Commands that the callback proposes for this partition are written
+    /// together with the batch. The offset is confirmed only once the batch is committed. `header`
+    /// is the batch's header.
     pub fn propose_and(
         &self,
         batch: Bytes,
@@ -123,26 +124,25 @@ impl Partition {
         })
     }
 
-    /// Proposes one batch that takes effect only at the offset and in the leader epoch its header
-    /// names (both lie outside the checksum). A proposer that keeps state derived from this log
-    /// knows by that that nobody else's record, no record of its own that failed, and no change
-    /// of leadership lies between the state it decided on and the batch. Refused with
-    /// [`ProposeError::NotLeader`].
+    /// Proposes a batch that takes effect only at the offset and leader epoch in its header
+    /// (neither is covered by the checksum). This guarantees a proposer with state derived from the
+    /// log that no foreign record, failed record of its own or leader change lies between that
+    /// state and the batch. A mismatch fails with [`ProposeError::NotLeader`].
     pub fn propose_fenced(&self, batch: Bytes) -> Proposal {
         self.propose_command(Command::ProduceFenced(batch))
     }
 
-    /// Whether this replica still leads in `epoch`, proven by a majority within the last lease:
-    /// what a leader must know before it answers a read from memory. `false` also when it
-    /// cannot be proven soon.
+    /// Whether this replica still leads in `epoch`, as confirmed by a majority within the lease. A
+    /// leader must check this before serving a read from memory. Also `false` if it cannot be
+    /// confirmed in time.
     #[boxed]
     pub async fn confirm_leader(&self, epoch: i32) -> bool {
         self.group.confirm_leader(epoch).await
     }
 
-    /// As [`Partition::propose`], for a transactional batch after the coordinator has confirmed
-    /// that the transaction is under way here. `last_marker` is what
-    /// [`PartitionLog::transaction_standing`] said before it was asked.
+    /// Like [`Partition::propose`], for a transactional batch after the coordinator has verified
+    /// that the transaction includes this partition. `last_marker` is the result of
+    /// [`PartitionLog::transaction_standing`] from before the verification.
     pub fn propose_verified(&self, batch: Bytes, last_marker: Option<i64>) -> Proposal {
         self.propose_command(Command::ProduceVerified { last_marker, batch })
     }
@@ -153,7 +153,7 @@ impl Partition {
         self.propose_command(Command::Marker { bumped, batch })
     }
 
-    /// Has producers forgotten on all replicas that have been idle for long, or are too many.
+    /// Expires idle or excess producer state on all replicas.
     #[boxed]
     pub async fn propose_expiry(&self, expiry: ProducerExpiry) -> Result<(), ProposeError> {
         if !matches!(self.role(), Role::Leader { ready: true, .. }) {
@@ -169,10 +169,9 @@ impl Partition {
         self.propose_command(Command::LogStart(offset))
     }
 
-    /// Proposes a change of a share group's progress. The order of calls is the order in the log.
-    /// Resolves to the index with which the group was taken over last, 0 when it is forgotten;
-    /// refused with [`ProposeError::NotLeader`] when the change was decided from a version that is
-    /// not the present one.
+    /// Proposes a change to a share group's state. The order of calls is the order in the log.
+    /// Resolves to the index at which the share group was last taken over, or 0 if its state is
+    /// deleted. Fails with [`ProposeError::NotLeader`] if the change is based on a stale version.
     pub fn propose_share(&self, change: &ShareChange) -> ShareProposal {
         let (leader, _) = self.group.leader();
         if leader != Some(self.transport.identity.broker) {
@@ -193,7 +192,7 @@ impl Partition {
         self.propose_in_order(command, None).0
     }
 
-    /// `header` is that of a client's batch for which [`Coming`] is to say where it will be.
+    /// Pass the `header` of a client batch to have [`Coming`] predict its offset.
     fn propose_in_order(
         &self,
         command: Command,
@@ -234,14 +233,15 @@ impl Partition {
         (proposal, place)
     }
 
-    /// Compacts the log's closed segments. Blocks on the disk, for long: for a thread of its own.
-    /// `run.closed_before` is set here.
+    /// Compacts the log's closed segments. Blocks on the disk for a long time, so run it on a
+    /// dedicated thread. Overrides `run.closed_before`.
     ///
     /// # Errors
     /// [`StorageError::DiskFull`], and I/O errors.
     pub fn compact(&self, run: &CompactionRun<'_>) -> Result<CompactionReport, StorageError> {
         let closed_before = self.log.active_base_offset();
-        // A crash must not bring back a checkpoint that knows one of these segments as it was.
+        // A crash must not restore a checkpoint that describes one of these segments before
+        // compaction.
         checkpoint_durably(&self.group.log, &self.group.machine)
             .map_err(|e| StorageError::from_io(self.log.dir(), e))?;
         self.log.compact(&CompactionRun {
@@ -250,8 +250,8 @@ impl Partition {
         })
     }
 
-    /// Replaces the damaged records at `offset`, which a read has found, by another replica's. Does
-    /// nothing while an earlier call is at work.
+    /// Repairs the corrupt records that a read found at `offset` from another replica. Does nothing
+    /// while a repair is in progress.
     pub fn mend(self: &Arc<Self>, offset: i64) {
         if self.mending.swap(true, Ordering::AcqRel) {
             return;
@@ -263,15 +263,15 @@ impl Partition {
         });
     }
 
-    /// Ends the Raft core of this replica as a defect would, for tests.
+    /// For tests: makes this replica's Raft core panic.
     #[cfg(debug_assertions)]
     #[doc(hidden)]
     #[boxed]
     pub async fn end_core(&self) {
-        self.group.have(|_, _| panic!("a defect, for a test"));
+        self.group.have(|_, _| panic!("panic injected by a test"));
     }
 
-    /// Hands leadership over, whether anyone hears of it or not, for tests.
+    /// For tests: starts a leader transfer, whether or not any replica receives it.
     #[cfg(debug_assertions)]
     #[doc(hidden)]
     #[boxed]
@@ -279,7 +279,7 @@ impl Partition {
         self.group.transfer_leader(to);
     }
 
-    /// Has the replica vote for one that is never heard of again, for tests.
+    /// For tests: makes the replica vote for a candidate that then disappears.
     #[cfg(debug_assertions)]
     #[doc(hidden)]
     #[boxed]
@@ -287,7 +287,7 @@ impl Partition {
         self.group.vote_for(broker);
     }
 
-    /// Has the replica hear of a leader and get nothing of its log, for tests.
+    /// For tests: makes the replica hear from a leader without receiving any entries.
     #[cfg(debug_assertions)]
     #[doc(hidden)]
     #[boxed]
@@ -295,8 +295,8 @@ impl Partition {
         self.group.hear_from(leader);
     }
 
-    /// Has a leader write an entry that makes `voters` the next voters, wherever that entry gets
-    /// to, for tests.
+    /// For tests: makes the leader append a configuration with `voters`, whether or not it is
+    /// replicated.
     #[cfg(debug_assertions)]
     #[doc(hidden)]
     #[boxed]
@@ -316,8 +316,8 @@ impl Partition {
         }
     }
 
-    /// Whether this is a follower whose log ends where its leader's does, but for what is on its way.
-    /// Any other may lack records that were acknowledged long ago: after a start, it has only those
+    /// Whether this is a follower that has all of its leader's log except for in-flight entries.
+    /// Any other follower may lack records acknowledged long ago: after a restart it has only those
     /// of its last checkpoint.
     pub fn is_abreast(&self) -> bool {
         self.group.is_abreast() && self.has_checked_end()

@@ -1,4 +1,4 @@
-//! Who waits for what became of a command.
+//! Proposals that are waiting for their outcome.
 
 use crate::coming::Underway;
 use crate::ids::BrokerId;
@@ -7,13 +7,13 @@ use parking_lot::Mutex;
 use std::collections::VecDeque;
 use tokio::sync::oneshot;
 
-/// What applying a command gave, or who leads instead, if that is known.
+/// The result of applying a command, or the current leader, if known.
 pub type Outcome = Result<Reply, Option<BrokerId>>;
 
-/// Who is told what became of a command. Nobody will ever know once it is dropped.
+/// Receives the outcome of one command. Dropping it means that the outcome is unknown.
 pub struct Proposer {
     outcome: oneshot::Sender<Outcome>,
-    /// Of a batch for a partition.
+    /// Set if the command is a batch for a partition.
     underway: Option<Underway>,
 }
 
@@ -36,13 +36,14 @@ impl Proposer {
 pub struct Proposers(Mutex<VecDeque<(LogId, Proposer)>>);
 
 impl Proposers {
-    /// Entries from `first` on were proposed by these.
+    /// Registers the proposers of consecutive entries, starting at `first`.
     pub fn wait_for(&self, first: LogId, proposers: Vec<Proposer>) {
         let ids = (first.index..).map(|index| LogId { index, ..first });
         self.0.lock().extend(ids.zip(proposers));
     }
 
-    /// Some entries were applied. Another leader's may be in the place of one that was proposed here.
+    /// Completes the proposals for applied entries. Another leader's entry may have replaced one
+    /// proposed here.
     pub fn applied(&self, run: &[RaftEntry], replies: Vec<Reply>) {
         if self.0.lock().is_empty() {
             return;
@@ -60,13 +61,13 @@ impl Proposers {
         }
     }
 
-    /// Gives back memory that was needed before.
+    /// Releases unused capacity.
     pub fn shrink(&self) {
         self.0.lock().shrink_to_fit();
     }
 
-    /// The entries from `end` on were removed from the log. Another replica may still have them, and
-    /// have them committed one day.
+    /// Drops the proposals from `end` on, whose entries were truncated. Their outcome is unknown,
+    /// because another replica may still commit them.
     pub fn removed(&self, end: u64) {
         let mut waiting = self.0.lock();
         let first = waiting.partition_point(|(id, _)| id.index < end);
@@ -75,7 +76,7 @@ impl Proposers {
         drop(removed);
     }
 
-    /// The group has ended.
+    /// Drops all proposals, because the group has stopped.
     pub fn end(&self) {
         let waiting = std::mem::take(&mut *self.0.lock());
         drop(waiting);
@@ -105,7 +106,7 @@ mod tests {
                 .try_recv()
                 .is_err_and(|e| e == oneshot::error::TryRecvError::Closed)
         );
-        // The entries 11 and 12 are another leader's, and of the last one nothing is known yet.
+        // Entries 11 and 12 are from another leader, and the last one is still undecided.
         let run = [entry(3, 10), entry(4, 11), entry(4, 12)];
         proposers.applied(&run, vec![Reply::None; 3]);
         assert!(matches!(heard[0].try_recv(), Ok(Ok(Reply::None))));

@@ -1,7 +1,7 @@
-//! The metadata group as its leader sees it: who votes, who only learns, and how far each is.
+//! The metadata quorum as its leader sees it: voters, observers and their progress.
 //!
-//! Kafka's KRaft tells the same by DescribeQuorum (`LeaderState.ReplicaState`): when a replica last
-//! answered, and the last time it was known to have all that the leader had.
+//! KRaft reports the same in DescribeQuorum (`LeaderState.ReplicaState`): when each replica last
+//! responded, and when it was last caught up with the leader.
 
 use crate::boxed;
 use crate::group::Group;
@@ -19,11 +19,12 @@ use tokio::time::Instant;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QuorumReplica {
     pub broker: BrokerId,
-    /// One past the last log index it is known to have; `None` before it has answered this leader.
+    /// One past the last log index that the replica is known to have; `None` until it responds to
+    /// this leader.
     pub log_end: Option<u64>,
-    /// When it last answered this leader, in milliseconds since 1970.
+    /// When the replica last responded to this leader, in milliseconds since the Unix epoch.
     pub heard_ms: Option<i64>,
-    /// The last time it was known to have all that the leader had, in milliseconds since 1970.
+    /// When the replica was last caught up with the leader, in milliseconds since the Unix epoch.
     pub caught_up_ms: Option<i64>,
 }
 
@@ -34,12 +35,12 @@ pub struct Quorum {
     pub epoch: i32,
     /// One past the last log index that is committed.
     pub high_watermark: u64,
-    /// In order of their ids.
+    /// Sorted by id.
     pub voters: Vec<QuorumReplica>,
     pub observers: Vec<QuorumReplica>,
 }
 
-/// What the leader remembers of one replica.
+/// The leader's record of one replica.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Progress {
     acked_ms: i64,
@@ -49,9 +50,9 @@ struct Progress {
 }
 
 impl Progress {
-    /// The replica answered at `now_ms` that its log ends at `log_end`; the leader's at
-    /// `leader_end`. By Kafka's rule (`LeaderState.ReplicaState.updateFollowerState`): who has
-    /// now what the leader had at the answer before was caught up at that time.
+    /// Records a response at `now_ms`. Follows Kafka's
+    /// `LeaderState.ReplicaState.updateFollowerState`: a replica that has reached the leader's log
+    /// end as of its previous response was caught up at that time.
     fn answered(&mut self, now_ms: i64, log_end: u64, leader_end: u64) {
         if log_end >= leader_end {
             self.caught_up_ms = Some(now_ms);
@@ -66,18 +67,18 @@ impl Progress {
 /// Progress of the replicas while this broker leads the metadata group.
 #[derive(Default)]
 pub struct QuorumTimes {
-    /// The epoch they are from.
+    /// The epoch in which the times were recorded.
     epoch: i32,
     replicas: BTreeMap<BrokerId, (Instant, Progress)>,
 }
 
-/// What a leader knows of one replica.
+/// A replica's latest acknowledgement.
 struct Acknowledged {
     log_end: u64,
     at: Option<Instant>,
 }
 
-/// Notes the answers of the group's replicas, until `stop`.
+/// Records the responses of the group's replicas, until `stop`.
 pub async fn watch_answers(
     group: Arc<Group>,
     times: Arc<Mutex<QuorumTimes>>,
@@ -120,7 +121,7 @@ fn note(group: &Group, times: &Mutex<QuorumTimes>) {
     }
 }
 
-/// What each replica but this one has said last; empty where this one does not lead.
+/// The latest acknowledgement of each other replica; empty unless this replica leads.
 fn acknowledged(group: &Group) -> BTreeMap<BrokerId, Acknowledged> {
     group.look(|raft| {
         let known = raft.followers().iter().map(|follower| {
@@ -135,12 +136,12 @@ fn acknowledged(group: &Group) -> BTreeMap<BrokerId, Acknowledged> {
 }
 
 impl Node {
-    /// The metadata group, if this broker leads it and a majority still follows.
+    /// Describes the metadata quorum, if this broker leads it and a majority still follows.
     #[boxed]
     pub async fn quorum(&self) -> Option<Quorum> {
         let group = self.metadata_group();
         let (_, epoch) = group.leader();
-        // Also makes an idle group's replicas answer.
+        // This also makes the replicas of an idle group respond.
         if group.barrier(PROOF_LIMIT).await.is_none() || group.leader().1 != epoch {
             return None;
         }
@@ -178,7 +179,7 @@ impl Node {
     }
 }
 
-/// Milliseconds since 1970.
+/// Milliseconds since the Unix epoch.
 fn now_ms() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     since.unwrap_or(Duration::ZERO).as_millis() as i64
@@ -193,10 +194,10 @@ mod tests {
         let mut progress = Progress::default();
         progress.answered(1_000, 3, 10);
         assert_eq!(progress.caught_up_ms, None);
-        // All of now.
+        // The replica has the leader's current log.
         progress.answered(2_000, 10, 10);
         assert_eq!(progress.caught_up_ms, Some(2_000));
-        // Not all of now, but all of the answer before.
+        // The replica has the leader's log as of the previous response.
         progress.answered(3_000, 12, 20);
         assert_eq!(progress.caught_up_ms, Some(2_000));
         progress.answered(4_000, 20, 30);

@@ -1,4 +1,4 @@
-//! Checkpoints of one group, and of all for the journal, which gives up its older files then.
+//! Checkpoints of one group, and of all groups so that the journal can release its older files.
 
 use super::NodeShared;
 use crate::log_store::GroupLog;
@@ -9,7 +9,8 @@ use tidelog_storage::error::StorageError;
 use tidelog_storage::journal::{Checkpointer, Journal};
 use tidelog_storage::log::in_turn_to_sync;
 
-/// What should be written a group between two checkpoints, each of which syncs a file a group.
+/// Target journal bytes per group between two checkpoints, since each checkpoint syncs one file per
+/// group.
 const BYTES_APART: u64 = 128 * 1024;
 
 impl Checkpointer for NodeShared {
@@ -18,8 +19,8 @@ impl Checkpointer for NodeShared {
     }
 
     fn checkpoint(&self, journal: &Journal) -> bool {
-        // Groups not open yet are carried over as they are. The lock keeps a group from moving from
-        // one kind to the other in between, which would leave it out.
+        // Groups that are not open yet are carried over unchanged. The lock prevents a group from
+        // being opened between the two steps, which would leave it out.
         let mut logs: Vec<_> = {
             let recovered = self.recovered.lock();
             for (group, state) in recovered.iter() {
@@ -28,7 +29,8 @@ impl Checkpointer for NodeShared {
             let logs = self.logs.read();
             logs.iter().map(|(id, open)| (*id, open.clone())).collect()
         };
-        // What was made together lies together in the file system's tables.
+        // Files created together are adjacent in the file system's tables, so sync them in that
+        // order.
         logs.sort_unstable_by_key(|(id, _)| *id);
         let mut complete = true;
         for (_, (log, machine)) in in_turn_to_sync(&logs, |(_, (_, machine))| machine.log()) {
@@ -38,33 +40,33 @@ impl Checkpointer for NodeShared {
     }
 }
 
-/// Checkpoints a group, and waits until that is durable. Blocks on the disk.
+/// Checkpoints a group and waits until the checkpoint is durable. Blocks on the disk.
 ///
 /// # Errors
-/// Only of a group that is stopped or removed: there is no checkpoint.
+/// Fails only if the group is stopped or removed, in which case no checkpoint was taken.
 pub(crate) fn checkpoint_durably(log: &GroupLog, machine: &GroupMachine) -> io::Result<()> {
     checkpoint_group(log, machine)?;
     if log.sync() { Ok(()) } else { Err(stopped()) }
 }
 
-/// Checkpoints a group; blocks on the disk, and waits for room on a full one.
+/// Checkpoints a group. Blocks on the disk, and waits for free space if it is full.
 ///
 /// # Errors
-/// When the group was stopped meanwhile: the journal still needs what it has of it.
+/// Fails if the group was stopped in the meantime; the journal must then keep its records.
 fn checkpoint_group(log: &GroupLog, machine: &GroupMachine) -> io::Result<()> {
     loop {
         match machine.checkpoint(log) {
             Ok(()) => return Ok(()),
             Err(_) if log.is_closed() => return Ok(()),
             Err(StorageError::DiskFull { .. }) if machine.is_stopping() => return Err(stopped()),
-            // The journal keeps its files until there is room again.
+            // The journal keeps its files until there is free space again.
             Err(StorageError::DiskFull { .. }) => std::thread::sleep(Duration::from_millis(500)),
             Err(error) => end_after_failed_sync(&error),
         }
     }
 }
 
-/// A segment that cannot be synced must not be relied on, nor tried again.
+/// Aborts the process. After a failed sync the segment cannot be trusted, and retrying is unsafe.
 pub(crate) fn end_after_failed_sync(error: &StorageError) -> ! {
     tracing::error!("checkpoint failed: {error}");
     std::process::abort();

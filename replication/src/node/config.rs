@@ -1,4 +1,4 @@
-//! What a node is told, and what it tells.
+//! Configuration of a node, and the types that it shares with the broker.
 
 use crate::ids::BrokerId;
 use crate::transport::PeerTls;
@@ -17,61 +17,62 @@ pub struct PeerAddress {
 #[derive(Debug, Clone)]
 pub struct NodeConfig {
     pub broker: BrokerId,
-    /// Changes whenever the data folder is made anew; peers refuse another one than registered.
+    /// Changes whenever the data directory is recreated. Peers reject any incarnation but the
+    /// registered one.
     pub incarnation: u128,
-    /// The cluster the data belong to; empty until the broker has joined one.
+    /// The cluster that the data belongs to; empty until the broker has joined one.
     pub cluster_id: String,
-    /// Newest `metadata.version` this build knows.
+    /// Newest `metadata.version` that this build supports.
     pub metadata_version: u32,
     pub data_dir: PathBuf,
     /// `HOST:PORT` this broker listens on for its peers.
     pub peer_listener: String,
-    /// `HOST:PORT` at which its peers reach it.
+    /// `HOST:PORT` advertised to peers.
     pub peer_address: String,
-    /// All first brokers of the cluster, this one included; the same list on each.
+    /// The cluster's initial brokers, including this one. The list must be the same on each.
     pub seeds: Vec<PeerAddress>,
     pub journal_file_bytes: u64,
     pub journal_direct_io: bool,
-    /// Where so many bytes of a partition wait for the disk, its batches are written to the
-    /// segment only, and the journal refers to them; 0: never.
+    /// Once this many bytes of a partition are waiting for the disk, its batches are written only
+    /// to the segment and the journal references them. 0 disables this.
     pub journal_reference_bytes: usize,
     /// Interval of the heartbeat between two brokers.
     pub heartbeat_interval_ms: u64,
-    /// A peer not heard of for this long is suspected dead.
+    /// A peer that has been unresponsive for this long is suspected dead.
     pub suspicion_timeout_ms: u64,
-    /// A proposal not committed after this long is answered with a timeout.
+    /// A proposal that is not committed within this time fails with a timeout.
     pub propose_timeout_ms: u64,
-    /// Free bytes the data disk must keep; below it proposals are refused.
+    /// Minimum free bytes on the data disk; below it, proposals are rejected.
     pub disk_reserve_bytes: u64,
-    /// Leadership goes back to the preferred replica once no broker has come or gone for this
-    /// long.
+    /// Leadership returns to the preferred replica once the set of live brokers has been stable for
+    /// this long.
     pub rebalance_after_ms: Option<u64>,
-    /// A replica that nothing was asked of for this long gives back memory and closes its files;
-    /// `None`: only where open files are scarce.
+    /// A replica that has been unused for this long releases memory and closes its files. With
+    /// `None`, it does so only when file descriptors are scarce.
     pub rest_after_ms: Option<u64>,
-    /// `None`: brokers speak to each other in plain text.
+    /// TLS between brokers; `None` means plaintext.
     pub tls: Option<PeerTls>,
 }
 
 /// State machine of the metadata group (group 0), implemented by the broker crate. Deterministic:
 /// the same commands give the same state and replies on every broker.
 pub trait MetadataMachine: Send + 'static {
-    /// Applies one committed command and returns the reply for its proposer. `versioned` as it was
-    /// proposed.
+    /// Applies one committed command and returns the reply for its proposer. `versioned` is the
+    /// flag that it was proposed with.
     ///
     /// # Errors
-    /// When this build does not know the command: what comes after it cannot be applied either.
+    /// Fails if this build does not support the command. Later commands cannot be applied either.
     fn apply(&mut self, index: u64, command: &[u8], versioned: bool) -> Result<Bytes, String>;
-    /// Lets others see what was applied: once for commands that come together, and before any of
-    /// their proposers hears of it.
+    /// Makes the applied changes visible. Called once per batch of commands, before any of their
+    /// proposers gets a reply.
     fn publish(&mut self) {}
-    /// The whole state.
+    /// Serializes the full state.
     fn snapshot(&self) -> Bytes;
-    /// Replaces the whole state.
+    /// Replaces the full state with `snapshot`.
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), String>;
 }
 
-/// Who leads a group.
+/// The leader of a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LeaderInfo {
     pub leader: BrokerId,

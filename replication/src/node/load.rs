@@ -1,14 +1,14 @@
-//! How busy the journal is.
+//! Journal utilization.
 
 use parking_lot::Mutex;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Shorter times say little: a batch takes milliseconds.
+/// Shorter periods are too noisy, since one batch takes milliseconds.
 const PERIOD_MIN: Duration = Duration::from_millis(100);
 
-/// Share of the time in which the journal is being written. It is measured when somebody asks, so
-/// that a broker at rest need not wake up for it.
+/// The fraction of time spent writing the journal. It is sampled on demand, so that an idle broker
+/// need not wake up for it.
 #[derive(Default)]
 pub struct JournalLoad(Mutex<Option<Look>>);
 
@@ -20,8 +20,9 @@ struct Look {
 }
 
 impl JournalLoad {
-    /// The share since the last look that is old enough: 0 to 1, and 0 at first. `written_us` is
-    /// how long the journal has been written in all.
+    /// The load since the previous sample, from 0 to 1; 0 on the first call. Returns the previous
+    /// result if that sample is too recent. `written_us` is the total time spent writing the
+    /// journal.
     pub fn now(&self, written_us: u64) -> f64 {
         let mut last = self.0.lock();
         let at = Instant::now();
@@ -53,11 +54,12 @@ mod tests {
         assert_eq!(load.now(written_us), 0.0);
         for (ms, busy_ms, expected) in [
             (200, 50, 0.25),
-            // Too soon: what was said stands, and this time counts for the next look.
+            // Too soon: the previous result is returned, and this time counts towards the next
+            // sample.
             (50, 50, 0.25),
             (50, 50, 1.0),
             (1_000, 0, 0.0),
-            // Two batches that ended in this time and began before it.
+            // Two batches that started before this period and ended within it.
             (100, 300, 1.0),
         ] {
             tokio::time::advance(Duration::from_millis(ms)).await;

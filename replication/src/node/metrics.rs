@@ -11,14 +11,14 @@ pub struct NodeMetrics {
     pub journal: JournalMetrics,
     pub groups: u64,
     pub groups_led: u64,
-    /// Those that nothing was asked of for long, and that take little memory.
+    /// Idle groups, which have released most of their memory.
     pub groups_at_rest: u64,
     /// Groups led here with a replica on a dead broker, or a voter that is not in sync.
     pub under_replicated: u64,
     pub leader_changes: u64,
-    /// Elections in which a replica of this broker has stood.
+    /// Elections in which a replica on this broker has campaigned.
     pub elections: u64,
-    /// Replicas being rebuilt from their peers after damage to the journal.
+    /// Replicas being rebuilt from their peers after journal corruption.
     pub rebuilding: u64,
     pub peer_bytes_out: u64,
     pub peer_bytes_in: u64,

@@ -1,8 +1,8 @@
-//! Everything one broker replicates.
+//! All replicas of one broker.
 //!
-//! `start` opens the journal and starts the tasks, and stops them; `replicas` opens and removes
-//! replicas, `checkpoints` makes what they have applied durable; what the tasks share is in `shared`.
-//! Here is what the broker asks a node and tells it.
+//! `start` opens the journal and starts and stops the background tasks. `replicas` opens and
+//! removes replicas, `checkpoints` makes their applied state durable, and `shared` holds the state
+//! that the tasks share. This file has the getters and setters that the broker uses.
 
 mod checkpoints;
 mod config;
@@ -35,7 +35,7 @@ use tokio::sync::watch;
 /// The metadata group's id.
 pub const METADATA_GROUP: GroupId = GroupId(0);
 
-/// One broker's replication.
+/// The replication layer of one broker.
 pub struct Node {
     config: NodeConfig,
     shared: Arc<NodeShared>,
@@ -44,18 +44,19 @@ pub struct Node {
     metadata: Arc<Group>,
     quorum: Arc<Mutex<QuorumTimes>>,
     stop: watch::Sender<bool>,
-    /// Metadata that were committed in the lifetime of this process have been applied here.
+    /// Whether metadata committed during this process's lifetime has been applied locally.
     pub(crate) metadata_seen: AtomicBool,
     disk: DiskSpace,
 }
 
 impl Node {
-    /// When something is due next that is done every `period`: with whatever else is.
+    /// The next tick of a task that runs every `period`, aligned with other periodic tasks so that
+    /// they share a wake-up.
     pub fn next_beat(&self, period: std::time::Duration) -> tokio::time::Instant {
         self.shared.transport.next_beat(period)
     }
 
-    /// What this broker runs on.
+    /// The host that this broker runs on.
     pub fn host(&self) -> &Host {
         &self.shared.transport.host
     }
@@ -86,8 +87,8 @@ impl Node {
         self.shared.partitions()
     }
 
-    /// The leader of any group of the cluster, as leaders tell it; `None` while unknown or while
-    /// the leader's broker is suspected dead.
+    /// The announced leader of any group in the cluster; `None` if unknown or if the leader's
+    /// broker is suspected dead.
     pub fn leader_of(&self, group: GroupId) -> Option<LeaderInfo> {
         self.shared
             .leaders
@@ -95,12 +96,12 @@ impl Node {
             .filter(|info| self.shared.transport.is_alive(info.leader))
     }
 
-    /// Changes whenever any group's leader does.
+    /// A receiver that is notified whenever any group's leader changes.
     pub fn watch_leaders(&self) -> watch::Receiver<u64> {
         self.shared.leaders.watch()
     }
 
-    /// Brokers heard of recently, this one included, in order.
+    /// The live brokers, including this one, sorted by id.
     pub fn alive_brokers(&self) -> Vec<BrokerId> {
         let mut alive: Vec<BrokerId> = self
             .shared
@@ -115,40 +116,42 @@ impl Node {
         alive
     }
 
-    /// Why another broker cannot be spoken to, in words for people; `None` while it can.
+    /// A human-readable reason why `broker` is unreachable; `None` if it is reachable.
     pub fn trouble_with(&self, broker: BrokerId) -> Option<String> {
         if broker == self.config.broker {
             return None;
         }
         match self.shared.transport.peer(broker) {
             Some(peer) => peer.trouble(),
-            None => Some("its address is not known".to_owned()),
+            None => Some("its address is unknown".to_owned()),
         }
     }
 
-    /// Names the cluster this broker's data belong to.
+    /// Sets the id of the cluster that this broker's data belongs to.
     pub fn set_cluster(&self, cluster: &str) {
         self.shared.transport.set_cluster(cluster);
     }
 
-    /// Set once the others have refused this broker for good: it cannot go on.
+    /// Set to the reason once the cluster has permanently rejected this broker, which must then
+    /// stop.
     pub fn unwelcome(&self) -> watch::Receiver<Option<String>> {
         self.shared.transport.unwelcome()
     }
 
-    /// Tells the transport where a broker listens (from the metadata image).
+    /// Sets the address of a peer, from the metadata image.
     pub fn set_peer_address(&self, peer: PeerAddress) {
         self.shared
             .transport
             .set_peer(peer.broker, &peer.address, &self.handler);
     }
 
-    /// Names hosts, and `*.DOMAIN` for those of a domain, from which brokers may join by TLS.
+    /// Sets the hosts from which brokers may join over TLS. `*.DOMAIN` matches the hosts of a
+    /// domain.
     pub fn set_joining_hosts(&self, hosts: Vec<String>) {
         self.shared.transport.set_joining(hosts);
     }
 
-    /// Sets which brokers are in maintenance: leadership leaves them, and comes to them last.
+    /// Sets the brokers in maintenance. They give up leadership and are the last choice as leaders.
     pub fn set_maintenance(&self, brokers: BTreeSet<BrokerId>) {
         self.shared.maintenance.send_if_modified(|present| {
             let changed = *present != brokers;
@@ -157,36 +160,36 @@ impl Node {
         });
     }
 
-    /// How many bytes a second this broker sends, and copies, of partitions that move; `None`: as
-    /// fast as it goes.
+    /// Limits the bytes per second that this broker sends and copies for reassignments; `None`
+    /// means unlimited.
     pub fn set_move_rate(&self, bytes_per_second: Option<u64>) {
         self.shared.transport.throttle.set_rate(bytes_per_second);
     }
 
-    /// Brokers that were unregistered: their connections are refused.
+    /// Sets the unregistered brokers, whose connections are rejected.
     pub fn refuse(&self, unregistered: &BTreeSet<BrokerId>) {
         self.shared.transport.refuse(unregistered);
     }
 
-    /// The `metadata.version` in use: brokers whose builds do not know it are refused.
+    /// Sets the active `metadata.version`. Brokers that do not support it are rejected.
     pub fn require_metadata_version(&self, version: u32) {
         self.shared.transport.require_metadata_version(version);
     }
 
-    /// Whether the journal may have references to segments: every build that may be started here
-    /// has to know them.
+    /// Sets whether the journal may reference segments. Every build that may be started on this
+    /// data must support references.
     pub fn allow_references(&self, allowed: bool) {
         let write_ahead = &self.shared.write_ahead;
         write_ahead.allowed.store(allowed, Ordering::Relaxed);
     }
 
-    /// Share of the last moment in which the journal was being written: 0 to 1.
+    /// The fraction of recent time spent writing the journal, from 0 to 1.
     pub fn journal_load(&self) -> f64 {
         let written_us = self.shared.journal.metrics().sync_total_us;
         self.shared.journal_load.now(written_us)
     }
 
-    /// Newest `metadata.version` that the build of a living broker knows.
+    /// The newest `metadata.version` that a live broker supports.
     pub fn known_metadata_version(&self, broker: BrokerId) -> Option<u32> {
         let transport = &self.shared.transport;
         if broker == self.config.broker {
@@ -196,25 +199,27 @@ impl Node {
         peer.known_metadata_version()
     }
 
-    /// Whether a cluster is there already that this broker, whose data folder is new, has not
-    /// formed.
+    /// Whether a cluster already exists that this broker, with a new data directory, did not
+    /// bootstrap.
     pub fn cluster_exists(&self) -> bool {
         self.shared.transport.cluster_exists()
     }
 
-    /// The incarnation under which a broker is registered: connections of any other are refused.
+    /// Sets the incarnation under which a broker is registered. Connections from any other
+    /// incarnation are rejected.
     pub fn expect_incarnation(&self, broker: BrokerId, incarnation: u128) {
         self.shared
             .transport
             .expect_incarnation(broker, incarnation);
     }
 
-    /// Whether the data disk has room; when not, producers get a retriable storage error.
+    /// Whether the data disk has enough free space. If not, producers get a retriable storage
+    /// error.
     pub fn disk_has_room(&self) -> bool {
         self.disk.has_room()
     }
 
-    /// Free bytes of the data disk, a moment old at most.
+    /// Free bytes on the data disk, cached briefly.
     pub fn disk_free_bytes(&self) -> u64 {
         self.disk.free_bytes()
     }

@@ -1,4 +1,4 @@
-//! The replicas a node has: opened, recovered from the journal, removed.
+//! Opens, recovers and removes a node's replicas.
 
 use super::Node;
 use super::shared::NodeShared;
@@ -21,7 +21,7 @@ use tidelog_storage::ids::GroupId;
 use tidelog_storage::journal::RecoveredGroup;
 use tidelog_storage::log::PartitionLog;
 
-/// A replica that is about to be opened, and its past.
+/// A replica that is about to be opened, with its recovered state.
 struct Opening {
     spec: PartitionSpec,
     recovered: Option<RecoveredGroup>,
@@ -42,10 +42,10 @@ impl Opening {
 }
 
 impl Node {
-    /// Opens (or, after a restart, recovers) this broker's replica of a partition.
+    /// Opens this broker's replica of a partition, recovering it after a restart.
     ///
     /// # Errors
-    /// When what the journal or the disk has of it cannot be read.
+    /// Fails if its journal records or its files cannot be read.
     pub async fn open_partition(
         &self,
         spec: PartitionSpec,
@@ -55,8 +55,8 @@ impl Node {
         opened.map_or_else(|| Err(refused()), |(_, opened)| opened)
     }
 
-    /// Does the same for several; what became of each, in any order. Their logs are opened one
-    /// after another on one thread: a new one takes less time than to wake a thread for it.
+    /// Opens several replicas and returns the result for each, in any order. Their logs are opened
+    /// sequentially on one thread, because creating a log takes less time than waking a thread.
     #[boxed]
     pub async fn open_partitions(
         &self,
@@ -98,14 +98,14 @@ impl Node {
         done
     }
 
-    /// Finds what the journal has of a replica.
+    /// Looks up the replica's recovered journal state.
     fn look_up(&self, spec: PartitionSpec) -> Result<Opening, ReplicationError> {
         let (recovered, state) = take_recovered(&self.shared, spec.group)?;
         let rebuilding = self.shared.rebuild.is_active();
         if rebuilding && recovered.is_none() && spec.replicas.len() == 1 && spec.dir.exists() {
             return Err(ReplicationError::Refused(format!(
-                "the only replica of {}-{} was in the damaged journal: its records in {} cannot be \
-                 trusted or rebuilt; delete the topic, or bring the damaged journal back",
+                "the only replica of {}-{} was in the corrupt journal: its records in {} \
+                 cannot be trusted or rebuilt; delete the topic, or restore the corrupt journal",
                 spec.topic,
                 spec.partition,
                 spec.dir.display()
@@ -164,7 +164,7 @@ impl Node {
             let stop = self.stop.subscribe();
             tokio::spawn(rebuild::run(self.shared.clone(), group, stop));
         } else if is_first {
-            // Does nothing where it was done before: a crash may have come between the two.
+            // Idempotent, because a crash may have come between opening and bootstrapping.
             group.form();
         }
         self.shared.unsettle();
@@ -176,21 +176,21 @@ impl Node {
         self.shared.rebuild.is_active()
     }
 
-    /// Tells that every replica this broker's metadata gives it is open. It counts once the
-    /// metadata itself is rebuilt.
+    /// Reports that every replica that the metadata assigns to this broker is open. Ignored until
+    /// the metadata itself is rebuilt.
     pub fn all_replicas_open(&self) {
         if !self.metadata.guard.is_lost() {
             self.shared.rebuild.set_all_open();
         }
     }
 
-    /// The partition is deleted: nobody leads it.
+    /// Removes a deleted partition from the leader table.
     pub fn forget_leader(&self, group: GroupId) {
         self.shared.leaders.forget(group);
     }
 
-    /// From now on the replica answers nobody, so that nobody counts on it while its removal is
-    /// being committed; `false` takes that back.
+    /// Makes the replica stop responding, so that no peer relies on it while its removal is being
+    /// committed. `false` reverts that.
     pub fn set_leaving(&self, group: GroupId, leaving: bool) {
         if let Some(group) = self.shared.group(group) {
             if leaving {
@@ -201,8 +201,8 @@ impl Node {
         }
     }
 
-    /// Stops this broker's replica, and removes its data; only once it is committed that this
-    /// broker has it no more, or that the partition is deleted.
+    /// Stops the local replica and deletes its data. Call only after the removal of the replica, or
+    /// the deletion of the partition, is committed.
     #[boxed]
     pub async fn remove_replica(&self, group: GroupId) -> Result<(), ReplicationError> {
         self.shared.leaders.resigned(group);
@@ -227,7 +227,8 @@ impl Node {
         if let Some(partition) = partition {
             let log = partition.log.clone();
             let delete = move || {
-                // A start must not look in the folder for what the journal has there.
+                // Sync the removal first, so that recovery does not follow journal references into
+                // the deleted directory.
                 let wait = journaled.filter(|_| log.is_referred_to());
                 if wait.is_some_and(|journaled| !journaled.sync()) {
                     return Ok(());
@@ -244,7 +245,7 @@ impl Node {
         Ok(())
     }
 
-    /// Whether the journal or this run knows the group.
+    /// Whether the group is open, or was recovered from the journal.
     pub fn knows(&self, group: GroupId) -> bool {
         self.shared.recovered.lock().contains_key(&group)
             || self.shared.logs.read().contains_key(&group)
@@ -253,7 +254,7 @@ impl Node {
 
 type MachineState = (Option<LogId>, GroupMembership, Bytes);
 
-/// A group's journaled past, taken out of the not-yet-open ones.
+/// The recovered journal state of a group that is not open yet.
 pub(crate) fn take_recovered(
     shared: &NodeShared,
     group: GroupId,
@@ -305,7 +306,8 @@ pub(crate) fn start_group(
             .insert(id, (log.clone(), machine.clone()));
     }
     let mut guard = Guard::new(shared.rebuild.phase(id, context.broker, &members, &log));
-    // The replicas may be outdated, and `seed.brokers` does not name the voters that joined later.
+    // The replica list may be outdated, and `seed.brokers` does not include voters that joined
+    // later.
     let (vote, ..) = log.found();
     let may_have_followed = members.replicas.len() > 1
         || guard.is_lost()

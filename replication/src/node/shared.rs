@@ -1,4 +1,4 @@
-//! What a node's tasks and its incoming messages share.
+//! State shared by a node's tasks and its message handler.
 
 use super::load::JournalLoad;
 use crate::calls::Calls;
@@ -22,7 +22,7 @@ use tokio::time::Instant;
 
 type LogAndMachine = (Arc<GroupLog>, Arc<GroupMachine>);
 
-/// State the node's tasks and its incoming messages share.
+/// State shared by a node's tasks and its message handler.
 pub struct NodeShared {
     pub transport: Arc<Transport>,
     pub leaders: Arc<LeaderTable>,
@@ -36,18 +36,19 @@ pub struct NodeShared {
     pub log_bytes: Arc<LogBytes>,
     pub write_ahead: Arc<WriteAhead>,
     pub journal_load: JournalLoad,
-    /// How many were held here.
+    /// Number of elections started on this broker.
     pub elections: AtomicU64,
     /// Woken when elections may be due.
     pub unsettled: Notify,
     unsettled_flag: AtomicBool,
     pub(super) stopping: AtomicBool,
-    /// Epochs this broker is giving up, and since when: Raft takes no writes in the rest of them.
+    /// Leader transfers in progress, with their epoch and start time. Raft accepts no more writes
+    /// in that epoch.
     pub handed: Mutex<HashMap<GroupId, (i32, Instant)>>,
-    /// Brokers that should lead nothing for now, as the metadata say.
+    /// Brokers that the metadata marks as in maintenance.
     pub maintenance: watch::Sender<BTreeSet<BrokerId>>,
     pub rebuild: Rebuild,
-    /// Who answers the calls of other brokers, once the broker is made.
+    /// The RPC handler, set once the broker is constructed.
     pub calls: OnceLock<Arc<dyn Calls>>,
 }
 
@@ -90,7 +91,7 @@ impl NodeShared {
         self.groups.read().values().cloned().collect()
     }
 
-    /// Those of the groups that `wanted` says. It is asked under the lock.
+    /// The groups that match `predicate`, which runs under the lock.
     pub fn groups_that(&self, wanted: impl Fn(&Group) -> bool) -> Vec<Arc<Group>> {
         let groups = self.groups.read();
         let wanted = groups.values().filter(|group| wanted(group));
@@ -101,7 +102,7 @@ impl NodeShared {
         self.partitions.read().get(&id).cloned()
     }
 
-    /// How many partitions have a replica here.
+    /// Number of partitions with a local replica.
     pub fn replicas(&self) -> usize {
         self.partitions.read().len()
     }
@@ -111,7 +112,7 @@ impl NodeShared {
     }
 
     pub fn peer_suspected(&self, peer: BrokerId) {
-        tracing::debug!("elections for groups led by broker {peer}");
+        tracing::debug!("starting elections for Raft groups led by broker {peer}");
         self.leaders.in_sync_checks.add_all();
         self.unsettle();
     }
@@ -126,7 +127,7 @@ impl NodeShared {
         self.unsettled_flag.swap(false, Ordering::AcqRel)
     }
 
-    /// Whether the broker is in maintenance: it leads only what nobody else can.
+    /// Whether the broker is in maintenance, and so leads only partitions that no other broker can.
     pub fn is_in_maintenance(&self, broker: BrokerId) -> bool {
         self.maintenance.borrow().contains(&broker)
     }

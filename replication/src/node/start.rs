@@ -1,4 +1,4 @@
-//! Starts a node and stops it.
+//! Node startup and shutdown.
 
 use super::shared::NodeShared;
 use super::{MetadataMachine, Node, NodeConfig, PeerAddress};
@@ -40,7 +40,7 @@ impl Node {
         Node::start_on(Host::System, config, metadata).await
     }
 
-    /// As [`Node::start`], on another host.
+    /// Like [`Node::start`], on the given host.
     #[boxed]
     pub async fn start_on(
         host: Host,
@@ -148,22 +148,23 @@ impl Node {
         }))
     }
 
-    /// Hands leadership of every group to another replica, as far as that works within `limit_ms`.
+    /// Transfers the leadership of every group to another replica, giving up after `limit_ms`.
     #[boxed]
     pub async fn hand_over(&self, limit_ms: u64) {
         self.shared.stopping.store(true, Ordering::Release);
-        // Peers that stop at the same time must not hand leadership to this broker.
+        // Peers that are shutting down at the same time must not transfer leadership to this
+        // broker.
         detector::send_heartbeats(&self.shared).await;
         let limit = Duration::from_millis(limit_ms);
         if tokio::time::timeout(limit, self.give_leadership_away())
             .await
             .is_err()
         {
-            tracing::warn!("stopping before all leadership was handed over");
+            tracing::warn!("shutting down before all leadership was transferred");
         }
     }
 
-    /// Ends all waiting for room on a full disk; only before [`Node::shutdown`].
+    /// Cancels all waits for disk space. Call only before [`Node::shutdown`].
     pub fn stop_waiting(&self) {
         for group in self.shared.groups() {
             group.machine.stop();
@@ -171,7 +172,7 @@ impl Node {
         self.shared.journal.end_when_full();
     }
 
-    /// Stops everything; what is applied is made durable, so that the next start replays little.
+    /// Stops the node. Applied state is checkpointed, so that the next start has little to replay.
     #[boxed]
     pub async fn shutdown(&self) {
         self.shared.stopping.store(true, Ordering::Release);
@@ -229,8 +230,8 @@ async fn open_journal(
     let _ = host.disk_work(move || closing.close()).await;
     if config.seeds.iter().all(|s| s.broker == config.broker) {
         return Err(ReplicationError::Refused(format!(
-            "the journal is damaged ({damage}): starting with it could lose acknowledged records, \
-             and there is no other broker to rebuild them from"
+            "the journal is corrupt ({damage}): starting with it could lose acknowledged \
+             records, and there is no other broker to rebuild them from"
         )));
     }
     rebuild::begin(&config.data_dir, &damage.to_string())?;

@@ -1,33 +1,33 @@
-//! Elections: who stands, and who votes for whom.
+//! Elections: the candidate and the voter.
 
 use super::{Answer, Ask, LEASE, Outside, Raft, Role, Then};
 use crate::ids::BrokerId;
 use crate::types::{LogId, Vote};
 use tokio::time::Instant;
 
-/// What a candidate asks the others.
+/// A candidate's vote or pre-vote request.
 #[derive(Debug, Clone, Hash)]
 pub struct Ballot {
     pub vote: Vote,
-    /// The end of its log.
+    /// The candidate's last log entry.
     pub last: Option<LogId>,
-    /// The leader wants it to take over.
+    /// The leader asked this candidate to take over.
     pub as_heir: bool,
-    /// It only asks who would vote for it: so one that cannot win disturbs nobody.
+    /// A pre-vote changes no state, so a candidate that cannot win does not disrupt the group.
     pub as_question: bool,
 }
 
-/// A candidate's elections. The others may take longer to answer than it takes until this replica
-/// asks again, so that one does not end the other.
+/// A candidate's pre-vote and election. Responses may take longer than the retry interval, so a new
+/// pre-vote does not cancel a running election.
 #[derive(Clone, Default)]
 pub struct Standing {
     pub(super) question: Option<Round>,
     pub(super) election: Option<Round>,
-    /// Somebody has said no since it last asked.
+    /// A voter has rejected the candidate since its last request.
     is_refused: bool,
 }
 
-/// Who has agreed to one ballot.
+/// The votes granted for one request.
 #[derive(Clone)]
 pub(super) struct Round {
     pub(super) request: u64,
@@ -47,8 +47,8 @@ impl Standing {
 }
 
 impl<A> Raft<A> {
-    /// Stands for election, if the others would vote for it. Not while its last vote waits for the
-    /// disk: that election would be given up for one that waits longer.
+    /// Starts a pre-vote, and campaigns if it succeeds. Does nothing while the last vote is not
+    /// durable, since that would replace its election with one that waits even longer for the disk.
     pub fn ask_around(&mut self, now: Instant, out: &mut impl Outside<A>) {
         self.leave_lease(out);
         if !self.promised(now) && self.written >= self.vote_write {
@@ -56,18 +56,18 @@ impl<A> Raft<A> {
         }
     }
 
-    /// Before then it had better not stand: it has promised that to a leader, or the one that it has
-    /// voted for may be about to win.
+    /// The time before which this replica should not campaign: its leader holds a lease, or the
+    /// candidate that it voted for may be about to win.
     pub fn holds_back_until(&self) -> Option<Instant> {
         self.heard.max(self.gave_vote).map(|at| at + LEASE)
     }
 
-    /// Whether it stands, and nobody has refused it yet.
+    /// Whether this replica is a candidate that no voter has rejected yet.
     pub fn awaits_votes(&self) -> bool {
         matches!(&self.role, Role::Standing(standing) if !standing.is_refused)
     }
 
-    /// Stands for election.
+    /// Starts an election.
     pub(super) fn stand(&mut self, now: Instant, as_heir: bool, out: &mut impl Outside<A>) {
         self.ask_for_votes(now, as_heir, false, out);
     }
@@ -79,7 +79,8 @@ impl<A> Raft<A> {
         as_question: bool,
         out: &mut impl Outside<A>,
     ) {
-        // What is being copied is not the log that it has vouched for.
+        // During snapshot installation the log does not match the last entry that a vote request
+        // would claim.
         let can_lead = self.members().is_voter(self.me) && self.copying.is_none();
         if self.leads() || !can_lead {
             return;
@@ -101,7 +102,7 @@ impl<A> Raft<A> {
         standing.is_refused = false;
         let round = standing.round(as_question);
         let round = match round.take_if(|round| round.term == term) {
-            // Asked once more.
+            // A retry of the same round.
             Some(same) => round.insert(same),
             None => round.insert(Round {
                 request: next_request,
@@ -130,7 +131,7 @@ impl<A> Raft<A> {
         }
     }
 
-    /// Answers a candidate.
+    /// Handles a vote or pre-vote request.
     pub fn asked_to_vote(
         &mut self,
         now: Instant,
@@ -162,7 +163,7 @@ impl<A> Raft<A> {
         }
     }
 
-    /// Another replica has answered a ballot.
+    /// Handles a response to a vote or pre-vote request.
     pub(super) fn voted(
         &mut self,
         now: Instant,
@@ -186,14 +187,14 @@ impl<A> Raft<A> {
         self.count_votes(now, out);
     }
 
-    /// Another replica does not vote for this one, or takes no part.
+    /// Records that a replica denied its vote or rejected the request.
     pub(super) fn note_refusal(&mut self) {
         if let Role::Standing(standing) = &mut self.role {
             standing.is_refused = true;
         }
     }
 
-    /// There is a later term. That this replica notes it as a vote gives that to nobody.
+    /// Steps down if `vote` has a higher term. Storing the term as a vote does not grant that vote.
     pub(super) fn outvoted(&mut self, vote: Vote, out: &mut impl Outside<A>) {
         if vote.term > self.vote.term {
             let vote = Vote {

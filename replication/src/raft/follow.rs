@@ -1,31 +1,31 @@
-//! The follower's part: what a leader sends.
+//! The follower role: handles messages from the leader.
 
 use super::members::GroupMembership;
 use super::{Answer, Outside, Raft, Role, Then};
 use crate::types::{LogId, RaftEntry, Vote, end_of};
 use tokio::time::Instant;
 
-/// Entries from a leader, or only a word of it.
+/// An AppendEntries request. Without entries it is a heartbeat.
 #[derive(Debug, Clone)]
 pub struct Append {
     pub vote: Vote,
-    /// The entry that these follow; `None`: they are the first.
+    /// The entry that precedes `entries`; `None` at the start of the log.
     pub prev: Option<LogId>,
     /// The last entry known to be committed.
     pub commit: Option<LogId>,
     pub entries: Vec<RaftEntry>,
 }
 
-/// What a leader offers in place of a log that it has forgotten.
+/// Describes a snapshot, which a leader sends in place of purged entries.
 #[derive(Debug, Clone, Hash)]
 pub struct CopyOf {
-    /// The last entry that is in it.
+    /// The last entry that the snapshot includes.
     pub last: LogId,
     pub members: GroupMembership,
 }
 
 impl Append {
-    /// One past the last index that it tells of.
+    /// One past the last index that the request covers.
     fn end(&self) -> u64 {
         end_of(self.prev) + self.entries.len() as u64
     }
@@ -40,14 +40,14 @@ impl Append {
 }
 
 impl Vote {
-    /// Whether one that has voted like `other` follows the leader that has this vote.
+    /// Whether a replica whose vote is `other` accepts the leader with this vote.
     fn overrides(&self, other: &Vote) -> bool {
         self.term > other.term || self.term == other.term && !other.committed
     }
 }
 
 impl<A> Raft<A> {
-    /// Follows the leader that has `vote`, unless there is a later one.
+    /// Follows the leader identified by `vote`. Returns false if that leader is stale.
     fn follow(&mut self, now: Instant, vote: Vote, out: &mut impl Outside<A>) -> bool {
         if vote.node == self.me {
             return false;
@@ -72,27 +72,26 @@ impl<A> Raft<A> {
         }
     }
 
-    /// Whether the leader that this replica heard last may count on it, whatever later terms this
-    /// replica knows of.
+    /// Whether the last leader's lease still binds this replica, even if it has seen higher terms.
     pub(super) fn promised(&self, now: Instant) -> bool {
         let is_fresh = |heard| now.duration_since(heard) < super::LEASE;
         !self.leads() && self.heard.is_some_and(is_fresh)
     }
 
-    /// Whether an entry is in this log, as committed ones are.
+    /// Whether the log contains the entry. Committed entries always match.
     fn has(&self, id: LogId) -> bool {
         id.index < self.committed || self.terms.at(id.index) == Some(id.term)
     }
 
-    /// Whether a follower that has applied what is before `applied` has made up for all that it
-    /// missed, while it did not run, had another leader, or heard of none. From then on it lacks only
-    /// what is on its way.
+    /// Whether a follower that has applied the entries before `applied` has everything that it
+    /// missed while it was down, followed another leader or had none. From then on it lacks only
+    /// in-flight entries.
     pub fn is_abreast(&self, applied: u64) -> bool {
         self.abreast_from.is_some_and(|end| applied >= end)
     }
 
-    /// Notes what there is to make up for. Only a leader that has committed an entry of its own knows
-    /// all that is committed.
+    /// Records how far this replica must catch up. Only a leader that has committed an entry of its
+    /// own term knows the full commit index.
     fn note_missed(&mut self, commit: Option<LogId>, was_away: bool) {
         let Some(commit) = commit.filter(|id| id.term == self.vote.term) else {
             return;
@@ -103,7 +102,7 @@ impl<A> Raft<A> {
         }
     }
 
-    /// Takes a leader's entries.
+    /// Handles an AppendEntries request.
     pub fn append(&mut self, now: Instant, append: Append, from: A, out: &mut impl Outside<A>) {
         let was_away = !self.promised(now);
         if !self.follow(now, append.vote, out) {
@@ -111,15 +110,18 @@ impl<A> Raft<A> {
         }
         self.note_missed(append.commit, was_away);
         if append.has_gaps() {
-            return out.answer(from, Answer::Refused("these entries have gaps"));
+            return out.answer(from, Answer::Refused("the entries are not contiguous"));
         }
         if self.copying.is_some() && !append.entries.is_empty() {
-            return out.answer(from, Answer::Refused("this replica is copying"));
+            return out.answer(
+                from,
+                Answer::Refused("this replica is installing a snapshot"),
+            );
         }
         if append.prev.is_some_and(|prev| !self.has(prev)) {
             return out.answer(from, Answer::Conflict(self.terms.last()));
         }
-        // What is behind that may be another leader's.
+        // Entries beyond this may be from another leader.
         let same_until = append.end();
         self.take_new(append.entries, out);
         self.commit_to(end_of(append.commit).min(same_until));
@@ -127,7 +129,8 @@ impl<A> Raft<A> {
         self.inherit(now, out);
     }
 
-    /// Takes what is new of `entries`, which begin within the log or right behind it.
+    /// Appends those of `entries` that are new. They must start within the log or directly after
+    /// it.
     fn take_new(&mut self, mut entries: Vec<RaftEntry>, out: &mut impl Outside<A>) {
         let is_here = |entry: &&RaftEntry| self.has(entry.log_id);
         let here = entries.iter().take_while(is_here).count();
@@ -142,14 +145,17 @@ impl<A> Raft<A> {
     }
 
     pub(super) fn truncate(&mut self, end: u64, out: &mut impl Outside<A>) {
-        assert!(end >= self.committed, "what is committed stays");
+        assert!(
+            end >= self.committed,
+            "committed entries are never truncated"
+        );
         self.terms.truncate(end);
         self.memberships.truncate(end);
         out.truncate(end);
     }
 
-    /// A leader offers a copy in place of its log. True when this replica has to get it:
-    /// [`Raft::copied`] is called then.
+    /// Handles an InstallSnapshot request. Returns true if the caller must install the snapshot and
+    /// then call [`Raft::snapshot_installed`].
     pub fn offered(
         &mut self,
         now: Instant,
@@ -164,7 +170,10 @@ impl<A> Raft<A> {
         }
         self.note_missed(Some(copy.last), true);
         if self.copying.is_some() {
-            out.answer(from, Answer::Refused("this replica is copying"));
+            out.answer(
+                from,
+                Answer::Refused("this replica is installing a snapshot"),
+            );
             return false;
         }
         if copy.last.index < self.committed {
@@ -182,7 +191,8 @@ impl<A> Raft<A> {
         true
     }
 
-    /// The copy is whole, applied and durable. The log has what comes after it, or nothing.
+    /// Called once the snapshot is applied and durable. The log keeps only the entries that follow
+    /// it, if any.
     pub fn copied(&mut self, copy: CopyOf, out: &mut impl Outside<A>) {
         let last = copy.last;
         if self.terms.at(last.index) == Some(last.term) {
@@ -197,8 +207,8 @@ impl<A> Raft<A> {
         }
     }
 
-    /// The leader hands over to `to`, which is to have `last`. Nobody need keep a promise to it any
-    /// more.
+    /// Handles a leader transfer to `to`, which must first have the entry `last`. Ends the old
+    /// leader's lease.
     pub fn handed_over(
         &mut self,
         now: Instant,
@@ -219,7 +229,7 @@ impl<A> Raft<A> {
         true
     }
 
-    /// Stands for election if it is the heir and has all that its leader had.
+    /// Campaigns if this replica is the transferee and has the leader's whole log.
     fn inherit(&mut self, now: Instant, out: &mut impl Outside<A>) {
         if self.heir_from.is_some_and(|end| self.end() >= end) {
             self.heir_from = None;

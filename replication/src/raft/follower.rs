@@ -1,51 +1,51 @@
-//! What a leader knows of another replica.
+//! The leader's view of another replica's progress.
 
 use crate::ids::BrokerId;
 use crate::types::LogId;
 use std::collections::VecDeque;
 use tokio::time::Instant;
 
-/// Messages with entries that are under way to one follower.
+/// Maximum in-flight append requests to one follower.
 const UNDER_WAY_MAX: usize = 32;
 
-/// A follower or learner, as its leader knows it.
+/// The replication progress of a follower or learner.
 #[derive(Debug, Clone)]
 pub struct Follower {
     pub id: BrokerId,
-    /// It has the leader's log up to this end.
+    /// The follower's log matches the leader's up to this end.
     pub matched: u64,
-    /// When the last message that it has answered was sent.
+    /// Send time of the last message that the follower responded to.
     pub heard: Option<Instant>,
-    /// Where the next entries for it begin.
+    /// Index of the next entry to send.
     pub(super) next: u64,
     pub(super) pace: Pace,
-    /// Nothing more is sent before [`Raft::go_on`](super::Raft::go_on).
+    /// Nothing is sent until [`Raft::go_on`](super::Raft::go_on).
     pub(super) is_held: bool,
-    /// Consumers read from it.
+    /// Consumers fetch from the follower.
     pub(super) is_read: bool,
-    /// Since when something is committed that it was not told.
+    /// Since when the follower has not been sent the current commit index.
     pub(super) untold: Option<Instant>,
-    /// How often it has refused in a row.
+    /// Number of consecutive rejections.
     refusals: u32,
     pub(super) under_way: VecDeque<Asked>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Pace {
-    /// There is no connection to it.
+    /// There is no connection to the follower.
     Away,
-    /// Where its log ends is not known: one message at a time.
+    /// The match index is unknown, so only one message is in flight at a time.
     Asking,
     Flowing,
-    /// It copies what is in place of the log.
+    /// The follower is installing a snapshot.
     Copying,
 }
 
-/// A message that is not answered yet.
+/// A request that awaits its response.
 #[derive(Debug, Clone)]
 pub(super) struct Asked {
     pub(super) request: u64,
-    /// Where its entries begin and end.
+    /// Start and end index of its entries.
     pub(super) entries: (u64, u64),
     sent: Instant,
 }
@@ -66,7 +66,7 @@ impl Follower {
         }
     }
 
-    /// Whether it may be sent what it lacks of a log with this `end`, or a question.
+    /// Whether a probe, or more entries of a log that ends at `end`, may be sent.
     pub(super) fn takes_more(&self, end: u64) -> bool {
         !self.is_held
             && match self.pace {
@@ -80,14 +80,14 @@ impl Follower {
         self.under_way.shrink_to_fit();
     }
 
-    /// What is under way does not count: it is asked whether its log is the leader's up to `next`.
+    /// Discards the in-flight requests and probes whether the logs match up to `next`.
     pub(super) fn ask_anew(&mut self, next: u64) {
         self.under_way.clear();
         self.pace = Pace::Asking;
         self.next = next;
     }
 
-    /// A message was sent that has `entries`, from one end to another.
+    /// Records a sent request with the start and end of its `entries`.
     pub(super) fn asked(&mut self, request: u64, entries: (u64, u64), sent: Instant) {
         self.under_way.push_back(Asked {
             request,
@@ -96,13 +96,13 @@ impl Follower {
         });
     }
 
-    /// The message that an answer is to, unless that does not count any more.
+    /// Removes and returns the request that a response belongs to, unless it was discarded.
     pub(super) fn take_asked(&mut self, request: u64) -> Option<Asked> {
         let at = self.under_way.iter().position(|a| a.request == request)?;
         self.under_way.remove(at)
     }
 
-    /// It was told that all before `committed` is, by a message that vouches for the log up to
+    /// Records that the commit index `committed` was sent in a message that covers the log up to
     /// `until`.
     pub(super) fn told(&mut self, committed: u64, until: u64) {
         if until >= committed {
@@ -110,7 +110,7 @@ impl Follower {
         }
     }
 
-    /// It has what it was sent.
+    /// Records that the follower acknowledged a request.
     pub(super) fn has(&mut self, asked: &Asked) {
         let (_, end) = asked.entries;
         self.refusals = 0;
@@ -127,13 +127,13 @@ impl Follower {
         self.pace = Pace::Flowing;
     }
 
-    /// The follower's log differs where the entries should begin. It ends with `last`, if the
-    /// follower reports that. The leader can send entries from index `oldest` on.
+    /// Handles a conflict at the start of a request's entries. `last` is the follower's last entry,
+    /// if it reported one. The leader can send entries from index `oldest` on.
     pub(super) fn lacks(&mut self, asked: &Asked, last: Option<LogId>, oldest: u64) {
         let (from, _) = asked.entries;
         self.heard = self.heard.max(Some(asked.sent));
         if from <= self.matched {
-            tracing::error!("broker {} has lost what was durable there", self.id);
+            tracing::error!("broker {} lost acknowledged log entries", self.id);
             self.matched = 0;
         }
         let known = last.map(|last| last.index + 1).filter(|end| *end < from);
@@ -145,7 +145,8 @@ impl Follower {
         self.ask_anew(next);
     }
 
-    /// It takes nothing now; the leader's log has this `end`. How often it has refused in a row.
+    /// Pauses the follower after a rejection; `end` is the leader's log end. Returns the number of
+    /// consecutive rejections.
     pub(super) fn refuses(&mut self, end: u64) -> u32 {
         let next = match self.matched {
             0 => end,

@@ -1,13 +1,13 @@
-//! Raft for one group, as a state that changes with what it is told.
+//! The Raft core of one group: a pure state machine.
 //!
-//! Nothing here waits, looks at a clock, or touches a disk or a socket: [`Outside`] does that, at
-//! once and in order, and tells what comes of it. So a group costs a few hundred bytes and no task,
-//! and whole clusters of them run in a test (`tests/`), or in the model checker (`model/`).
+//! Nothing here blocks, reads a clock, or touches a disk or a socket. [`RaftIo`] starts all I/O,
+//! immediately and in order, and its owner reports the results back. A group therefore costs a few
+//! hundred bytes and no task, and whole clusters can run in a test (`tests/`) or in the model
+//! checker (`model/`).
 //!
-//! `follow` is the follower's part, `elect` the candidate's and the voter's, `lead` the leader's, who
-//! knows of each other replica what `follower` says. `terms` is what is known of the log, [`members`]
-//! who takes part. Indices are those of the log's
-//! entries, from 0 on; an *end* is one past the last of them.
+//! `follower`, `election` and `leader` implement the roles, and `progress` is the leader's view of
+//! each other replica. `terms` summarizes the log, and [`configuration`] tracks the members. Log
+//! indices start at 0; an *end* is one past the last index.
 
 mod elect;
 mod follow;
@@ -33,20 +33,20 @@ use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// For so long after it has heard its leader a replica votes for nobody else, unless that leader asks
-/// it to.
+/// For this long after hearing from its leader, a replica votes for no other, except in a leader
+/// transfer.
 pub const LEASE: Duration = Duration::from_millis(500);
 
-/// What one replica asks another.
+/// A request from one replica to another.
 #[derive(Debug, Clone)]
 pub enum Ask {
-    /// `learns`: nobody waits for the answer.
+    /// `is_learner`: the recipient is a learner, so no commit waits for its response.
     Append {
         append: Append,
         learns: bool,
     },
     Vote(Ballot),
-    /// To take over, once it has `last`.
+    /// Asks `to` to take over once it has the entry `last`.
     HandOver {
         from: Vote,
         to: BrokerId,
@@ -54,51 +54,53 @@ pub enum Ask {
     },
 }
 
-/// What became of a message.
+/// The result of sending a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Sent {
     Now,
-    /// It was sent, and no other may be before [`Raft::go_on`].
+    /// Sent, but no more may be sent until [`Raft::resume`].
     AndNoMore,
-    /// It was not sent, and none may be before [`Raft::go_on`].
+    /// Not sent, and none may be sent until [`Raft::resume`].
     NoRoom,
-    /// There is no connection: [`Raft::connected`] tells when there is one.
+    /// There is no connection; [`Raft::connected`] is called once there is one.
     Away,
 }
 
-/// An answer to another replica.
+/// A response to another replica.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Answer {
-    /// All entries of the request, and those before, are durable here.
+    /// The entries of the request, and all earlier ones, are durable.
     Appended,
-    /// The log here lacks the entry that those of the request follow. It ends here, if that is told.
+    /// The log lacks the entry that precedes those of the request. Carries the log's last entry, if
+    /// reported.
     Conflict(Option<LogId>),
-    /// There is a later term.
+    /// The responder has a higher term.
     Outvoted(Vote),
     Voted {
         vote: Vote,
         last: Option<LogId>,
         granted: bool,
     },
-    /// What was offered in place of the log is here.
+    /// The snapshot is installed.
     Copied(Vote),
-    /// Not now.
+    /// The request cannot be handled now.
     Refused(&'static str),
 }
 
-/// What a core has others do. `A` is what answers find their way by.
+/// The I/O that the core requests. `A` is the address to which a response is sent.
 pub trait Outside<A> {
-    /// Writes a vote. [`Raft::written`] is to be called with `io` once it is durable.
+    /// Persists a vote. The owner must call [`Raft::written`] with `io` once it is durable.
     fn save_vote(&mut self, vote: Vote, io: u64);
-    /// Writes entries, in the same way.
+    /// Persists entries, with the same completion as `save_vote`.
     fn append(&mut self, entries: Vec<RaftEntry>, io: u64);
     /// Removes the entries from `end` on.
     fn truncate(&mut self, end: u64);
-    /// Entries from `from` on, as many as one message may hold; `None` where they are gone.
+    /// Entries from index `from`, as many as fit in one message; `None` if they are purged.
     fn read(&mut self, from: u64) -> Option<Vec<RaftEntry>>;
-    /// Sends a message; its answer comes with `request`, or none where that is 0.
+    /// Sends a message. The response carries the id `request`; with id 0 there is no response.
     fn send(&mut self, to: BrokerId, request: u64, ask: Ask) -> Sent;
-    /// Offers what was applied in place of the log up to the returned entry; how it was not sent, else.
+    /// Sends a snapshot of the applied state and returns its last entry, or the reason why it was
+    /// not sent.
     fn offer_copy(&mut self, to: BrokerId, request: u64, vote: Vote) -> Result<LogId, Sent>;
     fn answer(&mut self, to: A, answer: Answer);
     /// Withdraws this replica from the lease that its broker grants to the broker of `leader`
@@ -108,13 +110,13 @@ pub trait Outside<A> {
     }
 }
 
-/// What is done once all that was begun before is durable.
+/// An action deferred until all earlier writes are durable.
 #[derive(Clone)]
 enum Then<A> {
     Answer(A, Answer),
-    /// This replica's vote for itself, in a term.
+    /// Count this replica's vote for itself in the given term.
     Stand(u64),
-    /// The leader's own log has this end.
+    /// Count the leader's own log as durable up to this end.
     Reach(u64),
 }
 
@@ -134,29 +136,31 @@ pub struct Raft<A> {
     committed: u64,
     memberships: Memberships,
     role: Role,
-    /// When the leader that the vote names was heard last.
+    /// When this replica last heard from the leader named in `vote`.
     heard: Option<Instant>,
     /// The leader whose broker lease covers this replica.
     lease_holder: Option<BrokerId>,
-    /// How much a follower must have applied to be abreast of that leader, once it was told.
+    /// The end that a follower must have applied to be caught up with its leader, once known.
     abreast_from: Option<u64>,
-    /// When it last gave its vote to another.
+    /// When this replica last granted its vote to another.
     gave_vote: Option<Instant>,
-    /// The leader wants this replica to take over once its log has this end.
+    /// This replica is the target of a leader transfer, and campaigns once its log reaches this
+    /// end.
     heir_from: Option<u64>,
-    /// Who waits until this replica has copied what is in place of the log.
+    /// The sender of the snapshot that is being installed.
     copying: Option<A>,
-    /// Writes that were begun, and those of them that are durable.
+    /// Sequence numbers of the last started write and the last durable write.
     begun: u64,
     written: u64,
-    /// The write that has its vote.
+    /// Sequence number of the write that contains the vote.
     vote_write: u64,
     then: VecDeque<(u64, Then<A>)>,
     last_request: u64,
 }
 
 impl<A> Raft<A> {
-    /// A replica whose log is as `terms` say, and which has applied what is before `applied`.
+    /// Creates a replica whose log is described by `terms` and which has applied the entries before
+    /// `applied`.
     pub fn new(
         me: BrokerId,
         vote: Option<Vote>,
@@ -165,8 +169,8 @@ impl<A> Raft<A> {
         memberships: Memberships,
     ) -> Raft<A> {
         let mut vote = vote.unwrap_or_default();
-        // One that led before it was started again is elected like any other: what it knows to be
-        // committed is only what it has applied.
+        // A restarted leader must be elected again, because it knows only its applied entries to be
+        // committed.
         vote.committed &= vote.node != me;
         Raft {
             me,
@@ -189,12 +193,12 @@ impl<A> Raft<A> {
         }
     }
 
-    /// The greatest term it has heard of.
+    /// The highest term seen.
     pub fn term(&self) -> u64 {
         self.vote.term
     }
 
-    /// Who leads in that term, as far as it knows.
+    /// The leader of that term, if known.
     pub fn leader(&self) -> Option<BrokerId> {
         self.vote.committed.then_some(self.vote.node)
     }
@@ -207,7 +211,7 @@ impl<A> Raft<A> {
         self.terms.last()
     }
 
-    /// The entry in front of `end`, as far back as the log is remembered.
+    /// The entry before `end`, if its term is still known.
     pub fn entry_before(&self, end: u64) -> Option<LogId> {
         self.terms.before(end)
     }
@@ -230,7 +234,7 @@ impl<A> Raft<A> {
         self.memberships.members()
     }
 
-    /// Whether a majority is known to have the newest members.
+    /// Whether the newest configuration is known to be committed.
     pub fn members_are_committed(&self) -> bool {
         self.memberships.are_before(self.committed)
     }
@@ -240,19 +244,19 @@ impl<A> Raft<A> {
         self.memberships.committed_and_pending(self.committed)
     }
 
-    /// The entries before `index` are gone from memory.
+    /// Records that the entries before `index` are purged.
     pub fn forget_before(&mut self, index: u64) {
         self.terms.forget_before(index);
     }
 
-    /// Gives back memory that was needed before.
+    /// Releases unused capacity.
     pub fn shrink(&mut self) {
         self.then.shrink_to_fit();
         self.followers_mut().iter_mut().for_each(Follower::shrink);
     }
 
-    /// Begins the log of a group that has none: with the members that all its founders begin with.
-    /// False where there is one, or one is being copied.
+    /// Starts an empty log with the initial configuration, which is the same on all initial voters.
+    /// Returns false if the log is not empty or a snapshot is being installed.
     pub fn form(&mut self, founders: &[BrokerId], out: &mut impl Outside<A>) -> bool {
         use crate::types::Payload;
         if self.end() > 0 || founders.is_empty() || self.copying.is_some() {
@@ -302,7 +306,7 @@ impl<A> Raft<A> {
         out.save_vote(vote, self.begun);
     }
 
-    /// Takes entries that follow the log into it.
+    /// Appends entries that directly follow the log.
     fn take(&mut self, entries: Vec<RaftEntry>, out: &mut impl Outside<A>) {
         for entry in &entries {
             self.terms.push(entry.log_id);
@@ -324,7 +328,7 @@ impl<A> Raft<A> {
         }
     }
 
-    /// Requests have odd numbers, so that others can use the even ones.
+    /// Request ids are odd, which leaves the even ones to other users of the transport.
     fn next_request(&mut self) -> u64 {
         self.last_request += 2;
         self.last_request
