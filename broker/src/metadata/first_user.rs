@@ -1,4 +1,5 @@
-//! The first user of a cluster with a login: nobody could get in to make others without one.
+//! Creates the first user of a cluster that requires authentication. Without one, no client could
+//! connect to create others.
 
 use super::access::users::{AlterUsers, CredentialRecord, ScramHash};
 use super::changes::propose;
@@ -14,11 +15,10 @@ use tokio::task::spawn_blocking;
 
 const RETRY: Duration = Duration::from_secs(5);
 
-/// Checks that there is somebody who gets in to a cluster that begins with these settings, and may
-/// let others in.
+/// Checks that a new cluster with these settings has a principal that can connect and create users.
 ///
 /// # Errors
-/// What to set.
+/// Names the setting to add.
 pub fn check(config: &BrokerConfig) -> Result<(), String> {
     let fixed = &config.fixed;
     let decides_by_rules =
@@ -45,8 +45,9 @@ pub fn check(config: &BrokerConfig) -> Result<(), String> {
         return match may(&format!("User:{name}")) {
             true => Ok(()),
             false => Err(format!(
-                "first.user = {name}:… could log in to the new cluster and do nothing, as \
-                 authorizer.class.name is set: add User:{name} to super.users"
+                "first.user = {name}:… could authenticate to the new cluster but would have no \
+                 permissions, because authorizer.class.name is set: add User:{name} to \
+                 super.users"
             )),
         };
     }
@@ -61,14 +62,15 @@ pub fn check(config: &BrokerConfig) -> Result<(), String> {
         return Ok(());
     }
     Err(
-        "this broker would form a new cluster, which has no users, and nobody could log in to make \
-         any: set first.user to NAME:PASSWORD, or TIDELOG_FIRST_USER in the environment"
+        "this broker would form a new cluster without users, so no client could authenticate \
+         to create any: set first.user to NAME:PASSWORD, or TIDELOG_FIRST_USER in the \
+         environment"
             .to_owned(),
     )
 }
 
-/// Makes the user of `first.user`, unless the cluster has users. False where that has to be tried
-/// again.
+/// Creates the user in `first.user` unless the cluster has users. Returns false if the caller must
+/// retry.
 pub async fn make(cluster: &Cluster) -> bool {
     let image = cluster.metadata.load_full();
     match cluster.config.first_user() {
@@ -79,8 +81,8 @@ pub async fn make(cluster: &Cluster) -> bool {
     }
 }
 
-/// Tries that for as long as it takes: until an older cluster, say, is at the version that has
-/// users.
+/// Retries until the user is created, for example until an older cluster reaches the
+/// `metadata.version` that supports users.
 pub async fn keep_trying(
     cluster: Arc<Cluster>,
     mut changed: watch::Receiver<u64>,
@@ -103,7 +105,7 @@ pub async fn keep_trying(
             && !image.cluster_id.is_empty()
             && let Err(missing) = version::check(&image, &command)
         {
-            tracing::warn!("nobody can log in as first.user yet: {missing}");
+            tracing::warn!("cannot create first.user yet: {missing}");
             is_told = true;
         }
         tokio::select! {
@@ -133,14 +135,16 @@ async fn add(cluster: &Cluster, name: &str, password: &str) -> bool {
     };
     match propose(cluster, Command::AlterUsers(command)).await {
         Ok(reply) => {
-            // Another broker with the setting may have been quicker.
+            // Another broker with the same setting may have created the user first.
             if !reply.outcomes.is_empty() {
-                tracing::info!("the cluster had no users, and has {name:?} of first.user");
+                tracing::info!(
+                    "created user {name:?} from first.user, because the cluster had no users"
+                );
             }
             true
         }
         Err(refused) => {
-            tracing::debug!("no first user yet: {}", refused.message);
+            tracing::debug!("cannot create first.user yet: {}", refused.message);
             false
         }
     }

@@ -12,31 +12,31 @@ use std::sync::Arc;
 use tidelog_replication::{BrokerId, GroupId};
 use uuid::Uuid;
 
-/// The setting of one broker that keeps leadership away from it.
+/// The per-broker setting that moves leadership away from a broker.
 pub const MAINTENANCE: &str = broker_name("broker.maintenance");
-/// The setting of one broker that moves all replicas away from it.
+/// The per-broker setting that moves all replicas away from a broker.
 pub const DECOMMISSION: &str = broker_name("broker.decommission");
 
 /// A registered broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BrokerMeta {
     pub id: BrokerId,
-    /// Where clients of its first listener reach it: all that is known below the first
-    /// `metadata.version` with endpoints.
+    /// The advertised host of the first listener. The only address stored before the
+    /// `metadata.version` that added endpoints.
     pub host: String,
     pub port: u16,
-    /// Where clients reach it, one for each of its listeners; empty below that version.
+    /// The advertised address of each listener. Empty before that version.
     pub endpoints: Vec<Endpoint>,
     pub rack: Option<String>,
     /// `HOST:PORT` for other brokers.
     pub peer_address: String,
-    /// Changes whenever the broker's data folder is created anew.
+    /// Changes whenever the broker's data directory is recreated.
     pub incarnation: Uuid,
 }
 
 impl BrokerMeta {
-    /// Host and port by which clients that came in by `listener`, here or at another broker, reach
-    /// this one; `None` when it has no listener of that name.
+    /// The host and port of this broker for clients of `listener`, on any broker. `None` if this
+    /// broker has no listener of that name.
     pub fn address_for(&self, listener: &str) -> Option<(&str, u16)> {
         if self.endpoints.is_empty() {
             return Some((&self.host, self.port));
@@ -50,28 +50,29 @@ impl BrokerMeta {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionMeta {
     pub group: GroupId,
-    /// Replica set in preference order; the first is the preferred leader. While the partition
-    /// moves, the replicas that come and those that go are all in it.
+    /// The replicas in preference order. The first is the preferred leader. During a reassignment
+    /// this includes both the adding and the removing replicas.
     pub replicas: Vec<BrokerId>,
-    /// Where it moves, while it does.
+    /// The reassignment in progress, if any.
     pub reassignment: Option<Reassignment>,
-    /// Replicas that have been there since the group's first entry. Only they may form the group.
+    /// The replicas that have been members since the Raft group's first entry. Only they may
+    /// bootstrap the group.
     pub founders: Vec<BrokerId>,
 }
 
-/// A partition on its way to other replicas.
+/// A partition reassignment in progress.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reassignment {
-    /// Tells it from every other move, also one to the same replicas.
+    /// Distinguishes this reassignment from all others, including ones with the same target.
     pub id: u64,
-    /// The replicas it shall have, in preference order.
+    /// The target replicas, in preference order.
     pub target: Vec<BrokerId>,
-    /// The replicas it had when the move began; cancelling goes back to them.
+    /// The replicas before the reassignment. Cancelling restores them.
     pub original: Vec<BrokerId>,
 }
 
 impl PartitionMeta {
-    /// One that has just been created.
+    /// Creates the metadata of a new partition.
     pub fn new(group: GroupId, replicas: Vec<BrokerId>) -> PartitionMeta {
         PartitionMeta {
             group,
@@ -81,7 +82,7 @@ impl PartitionMeta {
         }
     }
 
-    /// The replicas it shall have once it has stopped moving.
+    /// The replicas that the partition will have after any reassignment completes.
     pub fn target(&self) -> &[BrokerId] {
         match &self.reassignment {
             Some(moving) => &moving.target,
@@ -106,7 +107,7 @@ impl PartitionMeta {
         replicas.copied().filter(|b| !target.contains(b)).collect()
     }
 
-    /// Replicas it has for certain, whatever stage a move is in.
+    /// The minimum number of replicas at any stage of a reassignment.
     pub fn least_replicas(&self) -> usize {
         self.reassignment
             .as_ref()
@@ -124,8 +125,8 @@ pub struct Topic {
     pub partitions: Vec<PartitionMeta>,
     /// Explicit topic configs only (Kafka's names); defaults come from the broker.
     pub configs: BTreeMap<String, String>,
-    /// A producer that has never written to a partition begins there at sequence 0. Not where an
-    /// earlier topic had the name, as producers that knew that one go on in their counting.
+    /// Whether a producer's first write to a partition must have sequence 0. False if an earlier
+    /// topic had the same name, because that topic's producers continue their sequences.
     pub first_sequences: bool,
 }
 
@@ -144,41 +145,41 @@ pub struct MetadataImage {
     pub broker_configs: BTreeMap<Option<BrokerId>, BTreeMap<String, String>>,
     /// Explicit configs of consumer groups, by group id. The group itself need not exist.
     pub group_configs: BTreeMap<String, BTreeMap<String, String>>,
-    /// Levels of features that were set; see [`MetadataImage::feature_level`].
+    /// The feature levels that were set; see [`MetadataImage::feature_level`].
     pub features: BTreeMap<String, i16>,
     /// Counts changes of `features`.
     pub features_epoch: i64,
-    /// What each registered broker has said that it knows.
+    /// The feature levels that each registered broker supports.
     pub broker_features: BTreeMap<BrokerId, Known>,
     pub next_group: u64,
     pub next_producer_id: i64,
-    /// Groups of deleted partitions and the folders they had, so that a broker that was away at
-    /// the time removes them later.
+    /// The Raft groups and directories of deleted partitions, so that a broker that was offline
+    /// removes them later.
     pub deleted: Deleted,
-    /// Replicas of partitions that have moved elsewhere, with their folders, until their brokers
-    /// have removed them.
+    /// Replicas that were reassigned away, with their directories, until their brokers have removed
+    /// them.
     pub dropped: BTreeMap<(BrokerId, GroupId), Dropped>,
     /// Brokers that were unregistered. Their ids are never used again.
     pub retired: BTreeSet<BrokerId>,
-    /// Set while replicas are to be spread evenly over the brokers: the id of the wish.
+    /// The id of the pending request to spread replicas evenly over the brokers, if any.
     pub spread: Option<u64>,
     pub access: Access,
 }
 
-/// A replica whose broker has to remove it.
+/// A replica that its broker must remove.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Dropped {
-    /// Name of its folder.
+    /// The name of the replica's directory.
     pub folder: String,
-    /// The broker has begun: what is there is of no use any more, and no new replica can be there
-    /// yet.
+    /// Whether the broker has begun the removal. The old data is then unusable, and a new replica
+    /// cannot be placed there yet.
     pub removing: bool,
 }
 
 impl MetadataImage {
-    /// False when no topic has been deleted since `earlier`, which is found without a look at each.
+    /// Returns false if no topic has been deleted since `earlier`, without inspecting every topic.
     pub fn may_have_deleted_since(&self, earlier: &MetadataImage) -> bool {
-        // With so many, one may be forgotten as soon as it is deleted.
+        // At the limit, a deletion can be evicted as soon as it is recorded.
         let forgets = self.deleted.len() >= Deleted::MAX;
         forgets || self.deleted.since(&earlier.deleted).next().is_some()
     }
@@ -187,7 +188,7 @@ impl MetadataImage {
         self.topics.get(name)
     }
 
-    /// Folder of a partition under `DATA/partitions`.
+    /// The name of a partition's directory under `DATA/partitions`.
     pub fn folder(topic: &str, partition: usize) -> String {
         format!("{topic}-{partition}")
     }
@@ -199,12 +200,12 @@ impl MetadataImage {
         replicas.iter().filter(|id| rack(**id) == wanted).count()
     }
 
-    /// Brokers that are to lead nothing for now: `broker.maintenance` is set for them.
+    /// The brokers that must not lead partitions, because `broker.maintenance` is set.
     pub fn in_maintenance(&self) -> BTreeSet<BrokerId> {
         self.with_switch(MAINTENANCE)
     }
 
-    /// Brokers that are to hold nothing any more: `broker.decommission` is set for them.
+    /// The brokers that must not hold replicas, because `broker.decommission` is set.
     pub fn leaving(&self) -> BTreeSet<BrokerId> {
         self.with_switch(DECOMMISSION)
     }
@@ -217,14 +218,14 @@ impl MetadataImage {
         set.filter_map(|(broker, _)| *broker).collect()
     }
 
-    /// Asks for replicas to be spread evenly, where all builds keep the wish.
+    /// Requests that replicas be spread evenly, if the `metadata.version` supports such requests.
     pub fn ask_to_spread(&mut self) {
         if self.metadata_version() >= FIRST_WITH_SPREADING {
             self.spread = Some(self.applied_index + 1);
         }
     }
 
-    /// Name of the topic with this id; empty when there is none.
+    /// The name of the topic with this id. Empty if there is none.
     pub fn topic_name(&self, id: Uuid) -> &str {
         self.topic_names.get(&id).map_or("", String::as_str)
     }

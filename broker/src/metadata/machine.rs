@@ -1,4 +1,4 @@
-//! Applies metadata commands: `image + command → image + reply`, the same on every broker.
+//! Applies metadata commands, deterministically on every broker: `image + command → image + reply`.
 
 use super::access::{quotas, rules, tokens, users};
 use super::command::{
@@ -20,11 +20,11 @@ use tidelog_replication::{BrokerId, GroupId, MetadataMachine};
 use tokio::sync::watch;
 use uuid::Uuid;
 
-/// Group ids below are reserved; 0 is the metadata group.
+/// Lower group ids are reserved. 0 is the metadata group.
 const FIRST_GROUP: u64 = 1000;
-/// Producer ids below are never given out, so that 0 is not taken for "none" by tools.
+/// Lower producer ids are never assigned, so that tools do not mistake 0 for "none".
 const FIRST_PRODUCER_ID: i64 = 1000;
-/// The setting that lets replicas be spread; setting it asks for it.
+/// The setting that enables balancing. Setting it also requests a spread.
 const BALANCE: &str = broker_name("balance.enable");
 
 /// The state machine of the metadata group; changes are published as a new image.
@@ -35,13 +35,13 @@ pub struct Machine {
     hooks: Hooks,
 }
 
-/// What a machine does beside its image.
+/// Callbacks from the state machine to the broker.
 pub struct Hooks {
-    /// Notes durably that the data are of this `metadata.version` from now on: before they are.
+    /// Durably records a new `metadata.version`, before any data of that version is written.
     pub note_version: Box<dyn Fn(u32) -> Result<(), String> + Send>,
-    /// Told of each image before anyone else sees it.
+    /// Called with each image before it is published.
     pub follow: Box<dyn Fn(&MetadataImage) + Send>,
-    /// Told why the broker cannot go on.
+    /// Receives the reason for a fatal error.
     pub failed: watch::Sender<Option<String>>,
 }
 
@@ -147,11 +147,11 @@ pub fn apply(image: &mut MetadataImage, envelope: Envelope) -> Reply {
     }
 }
 
-/// The version of the first registration is that of the new cluster.
+/// The first registration sets the `metadata.version` of a new cluster.
 fn register_broker(image: &mut MetadataImage, command: &RegisterBroker, version: u32) -> Reply {
     let mut meta = command.meta();
     if image.retired.contains(&meta.id) {
-        // Its votes are forgotten: under the same id they might be cast again.
+        // The broker's votes are lost, so reusing its id could let it vote twice in a term.
         return refused(
             Refusal::DuplicateBroker,
             format!(
@@ -166,8 +166,8 @@ fn register_broker(image: &mut MetadataImage, command: &RegisterBroker, version:
         return refused(
             Refusal::DuplicateBroker,
             format!(
-                "broker {} is registered with another data folder; if its disk was lost, start it \
-                 under a new broker.id",
+                "broker {} is registered with another data directory; if its disk was lost, \
+                 start it under a new broker.id",
                 meta.id
             ),
         );
@@ -181,12 +181,13 @@ fn register_broker(image: &mut MetadataImage, command: &RegisterBroker, version:
         return refused(refusal, reason);
     }
     if image.metadata_version() < version::FIRST_WITH_ENDPOINTS {
-        // Older builds do not keep them.
+        // Older builds do not store endpoints.
         meta.endpoints.clear();
     }
     let id = meta.id;
     image.brokers.insert(id, meta);
-    // It has just joined, or was away so long that all it had has moved elsewhere.
+    // A broker without replicas has just joined, or was offline so long that all of them were
+    // reassigned.
     let has_some = |topic: &Arc<Topic>| topic.partitions.iter().any(|p| p.replicas.contains(&id));
     if !image.topics.is_empty() && !image.topics.values().any(has_some) {
         image.ask_to_spread();
@@ -206,7 +207,10 @@ fn unregister_broker(image: &mut MetadataImage, command: &UnregisterBroker) -> R
         );
     }
     if image.brokers.len() == 1 {
-        return refused(Refusal::BrokerInUse, format!("broker {id} is the only one"));
+        return refused(
+            Refusal::BrokerInUse,
+            format!("broker {id} is the only broker"),
+        );
     }
     let partitions = image.topics.values().flat_map(|t| &t.partitions);
     let held = partitions.filter(|p| p.replicas.contains(&id)).count();
@@ -236,7 +240,7 @@ fn next_group(image: &mut MetadataImage) -> GroupId {
 fn create_topic(image: &mut MetadataImage, command: &TopicRecord) -> Reply {
     if let Some(known) = image.topics.get(&command.name) {
         if known.id.as_bytes()[..] == command.id {
-            // The proposer tried again after it lost the answer.
+            // The proposer retried after a lost response.
             return Reply::default();
         }
         return refused(
@@ -264,8 +268,8 @@ fn create_topic(image: &mut MetadataImage, command: &TopicRecord) -> Reply {
     Reply::default()
 }
 
-/// The topic whose name differs only in '.' and '_': metrics names cannot tell them apart, so that
-/// not both may exist.
+/// Finds a topic whose name differs only in '.' and '_'. Metric names cannot distinguish the two,
+/// so they must not both exist.
 fn clash<'a>(image: &'a MetadataImage, name: &str) -> Option<&'a String> {
     let folded = |byte| if byte == b'.' { b'_' } else { byte };
     let is_same = |other: &&String| {
@@ -276,7 +280,7 @@ fn clash<'a>(image: &'a MetadataImage, name: &str) -> Option<&'a String> {
     may_clash.then(|| image.topics.keys().find(is_same))?
 }
 
-/// Whether there was a topic of this name, as far as is known.
+/// Whether a topic of this name is known to have been deleted.
 fn had_topic(image: &MetadataImage, name: &str) -> bool {
     let folder = MetadataImage::folder(name, 0);
     image.deleted.had_folder(&folder)
@@ -353,8 +357,8 @@ fn alter_configs(image: &mut MetadataImage, command: AlterConfigs) -> Reply {
     Reply::default()
 }
 
-/// Also when they were set so before: that is how spreading is asked for by hand. A broker that is
-/// to stay after all gets back its share.
+/// Whether the changes request a spread. Setting an unchanged value counts, which is how operators
+/// request one. Cancelling a decommission returns the broker's share of replicas.
 fn asks_to_spread(changes: &[super::command::ConfigChange]) -> bool {
     changes.iter().any(|change| {
         let on = change.value.as_deref() == Some("true");
@@ -363,7 +367,7 @@ fn asks_to_spread(changes: &[super::command::ConfigChange]) -> bool {
 }
 
 fn finish_spread(image: &mut MetadataImage, command: &FinishSpread) -> Reply {
-    // Another wish may have come meanwhile.
+    // A newer request may have arrived meanwhile.
     if image.spread == Some(command.id) {
         image.spread = None;
     }

@@ -1,5 +1,5 @@
-//! Moves the replicas of partitions that this broker leads to where the metadata want them, and
-//! keeps the metadata group's voters on brokers that are there.
+//! Drives the reassignments of the partitions that this broker leads, and keeps the metadata
+//! group's voters on available brokers.
 
 use super::changes::propose;
 use super::command::{Command, FinishReassignment};
@@ -13,30 +13,30 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-/// Pause between two looks at partitions under way.
+/// The interval between scans while reassignments are in progress.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
-/// Groups that take a step at the same time.
+/// The most Raft groups that change their membership concurrently.
 const STEPS_MAX: usize = 50;
-/// Most voters of the metadata group; the other brokers learn.
+/// The most voters in the metadata group. The other brokers are learners.
 const METADATA_VOTERS_MAX: usize = 5;
 
-/// A partition that this broker leads, and whose voters are not yet those it is to have.
+/// A partition that this broker leads and whose voters differ from its target.
 struct Moving {
     group: GroupId,
     wanted: Wanted,
-    /// What tells that it is there; none when the metadata do not know that it moves: a leader that
-    /// had old metadata may have taken steps of a move that was cancelled.
+    /// The command that completes the reassignment. `None` if the metadata has no reassignment: a
+    /// leader with stale metadata may have taken steps of one that was cancelled.
     finish: Option<FinishReassignment>,
 }
 
-/// Drives moves until `stop`.
+/// Drives reassignments until `stop` is set.
 pub async fn run(
     cluster: Arc<Cluster>,
     mut changed: watch::Receiver<u64>,
     mut stop: watch::Receiver<bool>,
 ) {
     let mut leaders = cluster.node.watch_leaders();
-    // A step without a majority takes seconds: other groups go on meanwhile.
+    // A step without a majority takes seconds, so steps run concurrently.
     let mut steps: JoinSet<GroupId> = JoinSet::new();
     let mut busy: HashSet<GroupId> = HashSet::new();
     loop {
@@ -45,7 +45,7 @@ pub async fn run(
         while let Some(ended) = steps.try_join_next() {
             match ended {
                 Ok(group) => drop(busy.remove(&group)),
-                Err(error) => tracing::error!("a step of a move failed: {error}"),
+                Err(error) => tracing::error!("a reassignment step failed: {error}"),
             }
         }
         let began = Instant::now();
@@ -59,7 +59,7 @@ pub async fn run(
                 });
             }
         }
-        // Among thousands of partitions a look takes a tenth of the time at most.
+        // With thousands of partitions, limit scanning to a tenth of the time.
         let looked = began.elapsed();
         let next_look = began + LOOK_INTERVAL.max(looked * 10);
         let settled = metadata_voters(&cluster, &image).await;
@@ -78,8 +78,9 @@ pub async fn run(
     }
 }
 
-/// Waits for a change, and for others that come with it: when thousands of topics are created, or a
-/// broker dies, they come one by one, and each look is at all partitions.
+/// Waits for a change and then until `next_scan`, to batch the changes that follow. Creating
+/// thousands of topics or losing a broker causes many small changes, and each scan covers all
+/// partitions.
 pub async fn next_change(
     changed: &mut watch::Receiver<u64>,
     next_look: Instant,
@@ -129,7 +130,8 @@ async fn step(cluster: &Cluster, moving: &Moving) {
     {
         return;
     }
-    // A majority of the new voters has it: those that go are needed no more.
+    // A majority of the new voters has committed the configuration, so the old replicas are no
+    // longer needed.
     let Some(finish) = moving.finish.clone() else {
         return;
     };
@@ -137,14 +139,14 @@ async fn step(cluster: &Cluster, moving: &Moving) {
     if let Err(refused) = propose(cluster, finish).await {
         tracing::debug!(
             group = moving.group.0,
-            "move not finished: {}",
+            "cannot complete reassignment: {}",
             refused.message
         );
     }
 }
 
-/// Takes a step towards the voters the metadata group should have; true when there is nothing to do
-/// here.
+/// Takes one step towards the target voters of the metadata group. Returns true if this broker has
+/// nothing to do.
 async fn metadata_voters(cluster: &Cluster, image: &MetadataImage) -> bool {
     if cluster.node.metadata_leader() != Some(cluster.id) {
         return true;
@@ -157,12 +159,12 @@ async fn metadata_voters(cluster: &Cluster, image: &MetadataImage) -> bool {
     cluster.node.move_replicas(METADATA_GROUP, &wanted).await
 }
 
-/// Voters stay as long as their brokers are not retired or to leave; others take free places,
-/// living ones first come. All other registered brokers learn. Those that are to leave stay where
-/// nobody else is.
+/// Computes the target members of the metadata group. Voters stay unless they are unregistered or
+/// being decommissioned, and live brokers fill free seats. All other registered brokers are
+/// learners. Decommissioned brokers remain voters only if there are no others.
 fn wanted_members(image: &MetadataImage, members: &Members, alive: &[BrokerId]) -> Wanted {
     let present: BTreeSet<BrokerId> = members.configs.iter().flatten().copied().collect();
-    // A voter that has not registered yet is a first broker of a cluster that is just being formed.
+    // A voter that has not registered yet is a seed broker of a cluster that is being formed.
     let leaving = image.leaving();
     let goes = |b: &BrokerId| image.retired.contains(b) || leaving.contains(b);
     let stay = present.iter().copied().filter(|b| !goes(b));
@@ -187,7 +189,7 @@ fn wanted_members(image: &MetadataImage, members: &Members, alive: &[BrokerId]) 
     }
 }
 
-/// Tells the metadata group which replicas it has, in the order in which they stand for election.
+/// Sets the replicas of the metadata group, in election preference order.
 pub fn name_replicas(node: &Node, image: &MetadataImage) {
     let present = node.replicas(METADATA_GROUP);
     let members = node.members(METADATA_GROUP);
@@ -196,9 +198,9 @@ pub fn name_replicas(node: &Node, image: &MetadataImage) {
     node.set_replicas(METADATA_GROUP, &named);
 }
 
-/// Nobody goes who was not unregistered: a broker whose metadata are not there yet, or are lost,
-/// knows from its `seed.brokers` whom to ask for them. Brokers that are being decommissioned come
-/// last, or leadership would return to a voter that has just transferred it in order to leave.
+/// Only unregistered brokers are removed, so that a broker without metadata still knows from
+/// `seed.brokers` where to fetch it. Brokers that are being decommissioned come last, or leadership
+/// would return to a voter that has just transferred it in order to leave.
 fn replicas_of(
     image: &MetadataImage,
     present: &[BrokerId],
@@ -276,7 +278,7 @@ mod tests {
                 wanted.learners.into_iter().collect::<Vec<_>>(),
             )
         };
-        // Being formed: only the first has registered.
+        // The cluster is being formed, and only the first broker has registered.
         let forming = image(&[1], &[]);
         assert_eq!(wanted(&forming, &[1, 2, 3]), (ids(&[1, 2, 3]), vec![]));
         let joined = image(&[1, 2, 3, 4, 5, 6, 7], &[]);
@@ -284,7 +286,7 @@ mod tests {
             wanted(&joined, &[1, 2, 3]),
             (ids(&[1, 2, 3, 4, 5]), ids(&[6, 7]))
         );
-        // A dead one does not get a place.
+        // A dead broker does not become a voter.
         let two = image(&[1, 2, 7], &[]);
         assert_eq!(wanted(&two, &[1, 2]), (ids(&[1, 2]), ids(&[7])));
         let gone = image(&[2, 3, 4, 5, 6], &[1]);

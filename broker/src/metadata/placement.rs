@@ -1,25 +1,26 @@
-//! Where the replicas of new partitions go.
+//! Replica placement for new partitions.
 
 use super::image::MetadataImage;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use tidelog_replication::BrokerId;
 
-/// Partitions that have been placed and are not in the metadata yet.
+/// Partitions that have been placed but are not in the metadata yet.
 #[derive(Default)]
 pub struct Ahead {
-    /// By preferred leader: several topics that are created at once do not all begin at the same
+    /// Counts by preferred leader, so that topics created together do not all start at the same
     /// broker.
     leaders: Mutex<BTreeMap<BrokerId, usize>>,
-    /// Replicas of each broker: those in the metadata when the first were placed, and those since.
+    /// Replicas per broker: those in the metadata at the first placement, plus those placed since.
     replicas: Mutex<Option<BTreeMap<BrokerId, usize>>>,
 }
 
 impl Ahead {
-    /// Takes room for replicas of new partitions on their brokers, which may have `most` each.
+    /// Reserves capacity for the replicas of new partitions. Each broker may have up to `limit`
+    /// replicas.
     ///
     /// # Errors
-    /// When one would have more.
+    /// Fails if a broker would exceed the limit.
     pub fn take_room(
         &self,
         image: &MetadataImage,
@@ -35,7 +36,7 @@ impl Ahead {
             let all = replicas.entry(broker).or_default();
             *all += new;
             if *all > most {
-                // Counted anew for the next one.
+                // The next call recounts from the metadata.
                 return Err(format!(
                     "broker {broker} would have {all} replicas, more than max.broker.replicas = {most}"
                 ));
@@ -54,15 +55,15 @@ fn count<'a>(brokers: impl Iterator<Item = &'a BrokerId>) -> BTreeMap<BrokerId, 
     counts
 }
 
-/// Replica sets for `count` new partitions, the preferred leader first.
+/// Returns replica sets for `count` new partitions, with the preferred leader first.
 ///
 /// Leaders rotate over the `alive` brokers, starting at the one that leads the fewest partitions,
-/// including those in `ahead`. Each follower comes from the rack that has the fewest replicas of the
-/// partition so far. A dead broker is used only when every living one has a replica already, and a
-/// decommissioned one never.
+/// including those in `planned`. Each follower comes from the rack that has the fewest replicas of
+/// the partition so far. A dead broker is used only if every live broker already has a replica. A
+/// decommissioned broker is never used.
 ///
 /// # Errors
-/// When there are fewer brokers than replicas asked for.
+/// Fails if the replication factor exceeds the number of brokers.
 pub fn place(
     image: &MetadataImage,
     alive: &[BrokerId],
@@ -75,7 +76,8 @@ pub fn place(
     let staying = brokers.len() + dead.len();
     if replication_factor == 0 || replication_factor > staying {
         return Err(format!(
-            "Unable to replicate the partition {replication_factor} time(s): there are {staying} brokers that stay."
+            "Unable to replicate the partition {replication_factor} time(s): there are \
+             {staying} brokers that are not decommissioned."
         ));
     }
     if brokers.is_empty() {
@@ -109,8 +111,7 @@ pub fn place(
         .collect())
 }
 
-/// Adds candidates until there are `wanted` replicas: each time the first one of those whose rack
-/// has the fewest.
+/// Adds candidates until there are `target` replicas, each time from the rack that has the fewest.
 fn add_followers(
     image: &MetadataImage,
     replicas: &mut Vec<BrokerId>,
@@ -196,7 +197,7 @@ mod tests {
                 prop_assert_eq!(living.len(), factor.min(alive.len()), "{:?}", set);
                 let used: BTreeSet<_> = living.iter().map(rack).collect();
                 prop_assert_eq!(used.len(), factor.min(living_racks.len()), "{:?}", set);
-                // No rack has two replicas more than a rack with an unused living broker.
+                // No rack has two replicas more than a rack with an unused live broker.
                 let in_rack = |b: &BrokerId| living.iter().filter(|r| rack(r) == rack(b)).count();
                 let fullest = living.iter().map(in_rack).max().unwrap_or(0);
                 for unused in alive.iter().filter(|b| !set.contains(b)) {
@@ -246,7 +247,7 @@ mod tests {
         let refused = "broker 1 would have 4 replicas, more than max.broker.replicas = 3";
         let more = [set([2, 1]), set([3, 1])];
         assert_eq!(take(&ahead, &more), Err(refused.to_owned()));
-        // What was counted ahead is in the metadata by now, or never will be.
+        // The earlier reservations are in the metadata by now, or never will be.
         assert_eq!(take(&ahead, &more), Ok(()));
     }
 

@@ -1,4 +1,4 @@
-//! The state of the metadata group, told by whichever broker leads it.
+//! The state of the metadata quorum, as reported by its leader.
 
 use crate::cluster::Cluster;
 use crate::peer_calls::{self, DescribeQuorum, PeerCall, QuorumRecord, ReplicaRecord};
@@ -31,16 +31,16 @@ impl QuorumRecord {
     }
 }
 
-/// As this broker knows it; `None` unless it leads.
+/// The quorum state. `None` unless this broker is the metadata leader.
 pub async fn here(cluster: &Cluster) -> Option<QuorumRecord> {
     let quorum = cluster.node.quorum().await?;
     Some(QuorumRecord::of(&quorum))
 }
 
-/// Asks whichever broker leads the metadata group.
+/// Gets the quorum state from the metadata leader.
 ///
 /// # Errors
-/// `NOT_LEADER_OR_FOLLOWER` while there is no leader that a majority follows.
+/// `NOT_LEADER_OR_FOLLOWER` while no leader is backed by a majority.
 pub async fn describe(cluster: &Cluster) -> Result<QuorumRecord, ResponseError> {
     let none = ResponseError::NotLeaderOrFollower;
     let leader = cluster.node.metadata_leader().ok_or(none)?;

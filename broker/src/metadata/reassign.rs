@@ -1,6 +1,6 @@
-//! Applies commands about moving partitions. The rules are Kafka's `ReplicationControlManager`;
-//! what differs is that a partition keeps all replicas that may still vote in its replica set until
-//! its leader has said that they do not, also when a move is cancelled.
+//! Applies reassignment commands, following Kafka's `ReplicationControlManager`. Unlike in Kafka, a
+//! replica that may still vote stays in the replica set until the leader reports that it no longer
+//! does, even if the reassignment is cancelled.
 
 use super::command::{
     AlterReassignments, FinishReassignment, Outcome, ReassignmentChange, Refusal, ReplicaRemoved,
@@ -13,7 +13,7 @@ use tidelog_replication::{BrokerId, GroupId};
 
 type Refused = (Refusal, String);
 
-/// Begins, changes and cancels moves.
+/// Starts, changes and cancels reassignments.
 pub fn alter(image: &mut MetadataImage, command: &AlterReassignments) -> Reply {
     let outcomes = command.changes.iter().map(|change| {
         let outcome = alter_one(image, change, command.factor_may_change);
@@ -43,7 +43,7 @@ fn alter_one(
     })?;
     let meta = &topic.partitions[index];
     let target = brokers_of(&change.target);
-    // One move of a partition begins at most with each command.
+    // A command starts at most one reassignment per partition, so its index is a unique id.
     let id = image.applied_index + 1;
     let moved = if target.is_empty() {
         let moving = meta.reassignment.as_ref().ok_or_else(|| {
@@ -57,7 +57,7 @@ fn alter_one(
         to(meta, target, id)
     };
     for broker in &moved.replicas {
-        // A replica that was to be removed and is wanted again goes on where it is.
+        // A dropped replica that is assigned again continues with its existing data.
         image.dropped.remove(&(*broker, moved.group));
     }
     replace(image, &topic, index, moved);
@@ -90,7 +90,7 @@ fn check(
     });
     if let Some(broker) = removing {
         let busy = format!(
-            "Broker {broker} is still removing the replica it had before; try again in a moment."
+            "Broker {broker} is still removing the replica it had before; try again shortly."
         );
         return Err((Refusal::InvalidReplicaAssignment, busy));
     }
@@ -109,7 +109,7 @@ fn check(
     Ok(())
 }
 
-/// The partition on its way to `target`, whatever it was doing.
+/// Returns the partition with a reassignment to `target`, replacing any in progress.
 fn to(meta: &PartitionMeta, target: Vec<BrokerId>, id: u64) -> PartitionMeta {
     let mut moved = meta.clone();
     if meta.reassignment.is_none() && meta.replicas.len() == target.len() {
@@ -137,7 +137,7 @@ fn to(meta: &PartitionMeta, target: Vec<BrokerId>, id: u64) -> PartitionMeta {
     moved
 }
 
-/// Ends a move: replicas that go are dropped.
+/// Completes a reassignment and marks the removed replicas as dropped.
 pub fn finish(image: &mut MetadataImage, command: &FinishReassignment) -> Reply {
     let Some((topic, index)) = partition(image, &command.topic_id, command.partition) else {
         return refused(Refusal::UnknownTopic, "The partition does not exist.");
@@ -146,7 +146,7 @@ pub fn finish(image: &mut MetadataImage, command: &FinishReassignment) -> Reply 
     let Some(moving) = meta.reassignment.as_ref().filter(|m| m.id == command.id) else {
         return refused(
             Refusal::NoReassignmentInProgress,
-            "The partition moves elsewhere by now, or not at all.",
+            "The reassignment was replaced or is no longer in progress.",
         );
     };
     let target = moving.target.clone();
@@ -165,13 +165,13 @@ pub fn finish(image: &mut MetadataImage, command: &FinishReassignment) -> Reply 
     Reply::default()
 }
 
-/// A broker removes a replica, or has removed it.
+/// Records that a broker is removing a replica, or has removed it.
 pub fn removed(image: &mut MetadataImage, command: &ReplicaRemoved) -> Reply {
     let replica = (BrokerId(command.broker), GroupId(command.group));
     let Some(dropped) = image.dropped.get_mut(&replica) else {
         return refused(
             Refusal::NoReassignmentInProgress,
-            "The replica is wanted again, or was removed before.",
+            "The replica was assigned to the broker again, or was already removed.",
         );
     };
     dropped.removing = true;

@@ -1,4 +1,4 @@
-//! Opens and removes this broker's replicas as the metadata says, and keeps their settings.
+//! Opens, configures and removes this broker's replicas to match the metadata.
 
 use super::command::{Command, ReplicaRemoved};
 use super::deleted::Deleted;
@@ -17,11 +17,12 @@ use tidelog_replication::{GroupId, PartitionSpec, PeerAddress};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// A new topic is not kept waiting for longer, however many there are.
+/// The longest delay between scans, and so before a new topic is opened, however many topics there
+/// are.
 const LOOK_PAUSE_MAX: Duration = Duration::from_millis(50);
 
-/// Follows the image until `stop`. Nothing is removed because metadata lacks it: only the groups
-/// the image lists as deleted are.
+/// Follows the image until `stop` is set. A replica is never removed just because the metadata
+/// lacks it, only if the image lists its group as deleted.
 pub async fn run(
     cluster: Arc<Cluster>,
     mut changed: watch::Receiver<u64>,
@@ -34,13 +35,13 @@ pub async fn run(
     loop {
         changed.borrow_and_update();
         let began = Instant::now();
-        // Of the image that is looked at: asked before it is taken.
+        // Read before loading the image, so that it holds for that image.
         let current = cluster.node.metadata_is_current();
         let image = cluster.metadata.load_full();
         peers(&cluster, &image);
         for (group, folder) in image.deleted.since(&removed) {
             cluster.node.forget_leader(group);
-            // Most of them were never here, or are gone for long.
+            // Most deleted groups never had a replica here, or were removed long ago.
             if cluster.node.knows(group) {
                 remove(&cluster, group, folder, &image).await;
                 opened.remove(&group);
@@ -48,7 +49,7 @@ pub async fn run(
             }
         }
         removed = image.deleted.clone();
-        // Older metadata may not know the later topic whose folder it is.
+        // Stale metadata may not know a later topic that uses the same directory.
         if current {
             for folder in std::mem::take(&mut left) {
                 if image.deleted.had_folder(&folder) {
@@ -63,10 +64,10 @@ pub async fn run(
             let config = settings.topic(topic);
             update_open(&cluster, topic, &config, &opened, &mut configs);
             for spec in missing_of(&cluster, topic, &config, &opened) {
-                // A replica the journal does not know begins empty. Old metadata may name one whose
-                // topic is deleted by now, in the folder of a later topic of the same name; or one
-                // that was moved away, whose first voters would form the group once more beside
-                // those that have it.
+                // A replica that the journal does not know starts empty. Stale metadata may name
+                // one whose topic has been deleted and whose directory now belongs to a later topic
+                // of the same name. It may also name one that was reassigned away, whose founders
+                // would bootstrap a second Raft group beside the real one.
                 if current || cluster.node.knows(spec.group) {
                     missing.push((spec, config.clone()));
                 } else {
@@ -74,7 +75,7 @@ pub async fn run(
                 }
             }
         }
-        // Where thousands of topics are created one after another, each look is at all of them.
+        // Each scan covers all topics, so batch changes while thousands are being created.
         let next_look = began + (began.elapsed() * 5).min(LOOK_PAUSE_MAX);
         failed |= !open(&cluster, missing, &mut opened, &mut configs).await;
         if !failed && current {
@@ -136,7 +137,7 @@ fn peers(cluster: &Cluster, image: &MetadataImage) {
         .set_move_rate(cluster.settings().broker.move_rate());
 }
 
-/// Gives the replicas of a topic that are open what the metadata say of them.
+/// Applies the replica sets and configs in the metadata to a topic's open replicas.
 fn update_open(
     cluster: &Cluster,
     topic: &Topic,
@@ -161,7 +162,7 @@ fn update_open(
     }
 }
 
-/// The replicas of a topic that are to be opened here.
+/// The replicas of a topic that this broker has yet to open.
 fn missing_of(
     cluster: &Cluster,
     topic: &Topic,
@@ -193,15 +194,15 @@ fn missing_of(
     missing.map(spec).collect()
 }
 
-/// Runs of replicas that are opened at the same time.
+/// The number of batches of replicas that are opened concurrently.
 const RUNS_AT_ONCE: usize = 8;
-/// Most replicas of a run.
+/// The most replicas in one batch.
 const RUN_MAX: usize = 64;
 
-/// A replica that is to be opened, and the settings of its topic.
+/// A replica to open, and its topic's config.
 type Missing = (PartitionSpec, Arc<TopicConfig>);
 
-/// Opens replicas; false when something could not be opened.
+/// Opens replicas. Returns false if any failed to open.
 async fn open(
     cluster: &Cluster,
     missing: Vec<Missing>,
@@ -242,11 +243,12 @@ async fn open(
     all
 }
 
-/// Removes replicas of partitions that have moved elsewhere; false when it has to be tried again.
+/// Removes the replicas that were reassigned to other brokers. Returns false if the caller must
+/// retry.
 ///
-/// Between the removal's commit and the last answer this replica gives there must be nothing: the
-/// partition may move back here meanwhile, and its leader must not count on what is being removed.
-/// So the replica falls silent first.
+/// A replica must not respond to its leader once its removal is committed: the partition may be
+/// reassigned back, and the leader must not rely on data that is being removed. The replica
+/// therefore stops responding first.
 async fn drop_moved(
     cluster: &Arc<Cluster>,
     image: &MetadataImage,
@@ -270,9 +272,9 @@ async fn drop_moved(
         };
         cluster.node.set_leaving(group, true);
         if let Err(refused) = say(false).await {
-            // Wanted again: newer metadata say so. Otherwise nobody could be asked, and it is tried
-            // again.
-            tracing::debug!(group = group.0, "not removed: {}", refused.message);
+            // Either newer metadata assigns the replica here again, or the metadata leader was
+            // unreachable and the removal is retried.
+            tracing::debug!(group = group.0, "replica not removed: {}", refused.message);
             all &= refused.error == ResponseError::NoReassignmentInProgress;
             continue;
         }
@@ -287,15 +289,15 @@ async fn drop_moved(
         let gone = move || std::fs::remove_dir_all(dir);
         let _ = cluster.node.host().disk_work(gone).await;
         match say(true).await {
-            Ok(_) => tracing::info!("{} has moved away and is removed", dropped.folder),
+            Ok(_) => tracing::info!("removed replica {} after its reassignment", dropped.folder),
             Err(_) => all = false,
         }
     }
     all
 }
 
-/// Folders of replicas that are on the disk when the broker starts: a crash may have left some of
-/// replicas that the journal does not know any more.
+/// Lists the replica directories on disk at startup. A crash may have left directories of replicas
+/// that the journal no longer knows.
 async fn folders_here(cluster: &Cluster) -> HashSet<String> {
     let dir = cluster.data_dir().join("partitions");
     let list = move || {
@@ -319,7 +321,7 @@ async fn remove(cluster: &Cluster, group: GroupId, folder: &str, image: &Metadat
     remove_folder(cluster, folder, image).await;
 }
 
-/// Removes the folder of a deleted partition, unless a new topic of the same name has it.
+/// Removes the directory of a deleted partition, unless a new topic of the same name uses it.
 async fn remove_folder(cluster: &Cluster, folder: &str, image: &MetadataImage) {
     let taken = folder
         .rsplit_once('-')

@@ -1,5 +1,5 @@
-//! This broker's registration in the metadata: who it is, where clients and other brokers reach it,
-//! and which features its build knows.
+//! This broker's registration in the metadata: its identity, its client and peer addresses, and the
+//! features that its build supports.
 
 use crate::cluster::Cluster;
 use crate::config::Endpoint;
@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 const RETRY: Duration = Duration::from_millis(50);
 
-/// What the broker registers with. `endpoints` are for clients, one for each listener.
+/// Builds the registration. `endpoints` has the advertised address of each client listener.
 pub fn of(cluster: &Cluster, endpoints: &[Endpoint], peer_address: String) -> RegisterBroker {
     let endpoints: Vec<_> = endpoints.iter().map(EndpointRecord::of).collect();
     let first = endpoints.first().cloned().unwrap_or_default();
@@ -34,8 +34,8 @@ pub fn of(cluster: &Cluster, endpoints: &[Endpoint], peer_address: String) -> Re
     }
 }
 
-/// Registers, trying until the cluster is formed, and again when the metadata begin to say more of
-/// brokers: what they know, and where each of their listeners is.
+/// Registers the broker, retrying until the cluster is formed. Registers again when a higher
+/// `metadata.version` stores more about brokers: supported features and listener endpoints.
 pub async fn keep(
     cluster: Arc<Cluster>,
     registration: RegisterBroker,
@@ -57,8 +57,8 @@ pub async fn keep(
         if version > FIRST
             && let Err(reason) = first_user::check(&cluster.config)
         {
-            // As soon as there is a leader, the others have said whether there is a cluster
-            // already.
+            // Once there is a leader, the other brokers have reported whether a cluster already
+            // exists.
             if cluster.node.metadata_leader().is_some() {
                 let _ = fail.send(Some(reason));
                 return;
@@ -75,7 +75,8 @@ pub async fn keep(
         };
         let proposed = propose_as(&cluster, envelope).await;
         if proposed.is_ok() && !registered {
-            // Clients are served as soon as this broker has joined, and may want to log in.
+            // Clients are served as soon as this broker has joined, and may need the user to
+            // authenticate.
             first_user::make(&cluster).await;
         }
         match proposed {
@@ -92,7 +93,8 @@ pub async fn keep(
                 }
             },
             Err(Refused {
-                // Of another folder, or of a build that is too old for what the cluster uses.
+                // The id is registered with another data directory, or this build is too old for
+                // the cluster.
                 error:
                     ResponseError::DuplicateBrokerRegistration | ResponseError::UnsupportedVersion,
                 message,
@@ -111,7 +113,7 @@ pub async fn keep(
     }
 }
 
-/// Whether the metadata have all that they can have of this broker.
+/// Whether the metadata has everything that it can store about this broker.
 fn is_known(image: &MetadataImage, registration: &RegisterBroker) -> bool {
     let id = BrokerId(registration.id);
     let Some(known) = image.brokers.get(&id) else {
@@ -126,21 +128,21 @@ fn is_known(image: &MetadataImage, registration: &RegisterBroker) -> bool {
         && (version < FIRST_WITH_ENDPOINTS || known.endpoints == registration.meta().endpoints)
 }
 
-/// Says that clients of further listeners are led to the first ones, as long as they are.
+/// Warns while clients of all listeners are directed to each broker's first listener.
 fn warn_of_one_address(image: &MetadataImage, registration: &RegisterBroker) {
     let version = image.metadata_version();
     if version >= FIRST_WITH_ENDPOINTS || registration.endpoints.len() < 2 {
         return;
     }
     tracing::warn!(
-        "clients of all listeners are told the addresses of each broker's first one, as the cluster is at \
-         metadata.version {version}: once every broker runs a build that knows {FIRST_WITH_ENDPOINTS}, raise it \
-         with `tidelog cluster feature set metadata.version {FIRST_WITH_ENDPOINTS}`"
+        "only each broker's first listener is advertised, because the cluster is at \
+         metadata.version {version}: once every broker runs a build that supports \
+         {FIRST_WITH_ENDPOINTS}, raise it with `tidelog cluster feature set metadata.version \
+         {FIRST_WITH_ENDPOINTS}`"
     );
 }
 
-/// Version of the command: the first registration of all gives the new cluster its
-/// `metadata.version`.
+/// The version of the command. The first registration sets the `metadata.version` of a new cluster.
 fn version(cluster: &Cluster) -> u32 {
     let seeds = cluster.config.seeds();
     let founds = seeds.is_empty() || seeds.iter().any(|seed| seed.broker == cluster.id);

@@ -106,7 +106,7 @@ fn another_incarnation_is_refused() {
     assert_eq!(reply.refusal(), Refusal::DuplicateBroker);
 }
 
-/// A machine of its own, what it was told to note, and why it stopped.
+/// A state machine, the versions that it persisted, and its fatal error.
 struct Stand {
     machine: Machine,
     noted: Arc<std::sync::Mutex<Vec<u32>>>,
@@ -183,7 +183,7 @@ fn a_broker_stops_at_what_it_does_not_know() {
         at(newest, None),
     ] {
         let mut stand = Stand::new();
-        let error = stand.apply(&envelope, true).expect_err("not known");
+        let error = stand.apply(&envelope, true).expect_err("unsupported");
         assert!(error.contains("the build of the other brokers"), "{error}");
         assert_eq!(stand.stopped(), Some(error));
         assert_eq!(stand.machine.image.applied_index, 0);
@@ -209,7 +209,7 @@ fn a_new_cluster_is_of_the_version_of_its_first_registration() {
         let envelope = at(version, Some(registration()));
         assert_eq!(stand.apply(&envelope, version > 1), Ok(Refusal::None));
         assert_eq!(stand.machine.image.metadata_version(), version);
-        // Later ones change nothing.
+        // Later registrations do not change the version.
         let mut again = registration();
         if let Command::RegisterBroker(again) = &mut again {
             again.id = 2;
@@ -232,8 +232,8 @@ fn a_new_cluster_is_of_the_version_of_its_first_registration() {
     }
 }
 
-/// From version 3 on, and only under a name that is new: producers of an earlier topic go on in
-/// their counting.
+/// Applies from version 3 on, and only to new names, because producers of an earlier topic continue
+/// their sequences.
 #[test]
 fn producers_begin_at_zero_in_a_topic_whose_name_is_new() {
     let newest = version::FIRST_WITH_FIRST_SEQUENCES;
@@ -262,7 +262,7 @@ fn producers_begin_at_zero_in_a_topic_whose_name_is_new() {
     }
 }
 
-/// Where clients of `listener` find broker 1.
+/// The address of broker 1 for clients of `listener`.
 fn found(image: &MetadataImage, listener: &str) -> Option<(String, u16)> {
     let broker = image.brokers.get(&BrokerId(1)).expect("registered");
     let (host, port) = broker.address_for(listener)?;
@@ -287,7 +287,7 @@ fn with_listeners(names: &[&str]) -> RegisterBroker {
     }
 }
 
-/// Before that clients of all listeners are led to the first one.
+/// Before that version, clients of all listeners get the first listener's address.
 #[test]
 fn addresses_are_by_listener_from_their_version_on() {
     let first = version::FIRST_WITH_ENDPOINTS;
@@ -312,12 +312,12 @@ fn addresses_are_by_listener_from_their_version_on() {
             continue;
         }
         assert_eq!(told, [inner.clone(), outer]);
-        // With other listeners after a restart.
+        // The broker restarts with other listeners.
         assert_eq!(register(&["IN"]), [inner, None]);
     }
 }
 
-/// Topics may come and go for years.
+/// Topics may be created and deleted for years.
 #[test]
 fn a_change_costs_little_however_many_partitions_were_deleted() {
     let mut stand = Stand::new();
@@ -341,7 +341,7 @@ fn a_change_costs_little_however_many_partitions_were_deleted() {
     let many = (1_000_000..1_090_000).map(|g| (GroupId(g), format!("topic-{}", g % 7)));
     stand.machine.image.deleted = many.collect();
     let later = quickest(&mut stand);
-    // It was several hundred times as much when each image had a copy of them all.
+    // Copying all deletions into each image would take several hundred times as long.
     assert!(later < at_first * 20, "{at_first:?}, then {later:?}");
 }
 
@@ -387,7 +387,7 @@ proptest! {
         let mut b = a.clone();
         for (i, command) in commands.into_iter().enumerate() {
             let x = apply(&mut a, envelope(command.clone()));
-            // One of the two goes through a snapshot in the middle.
+            // One of the two images is restored from snapshots along the way.
             if i % 5 == 2 {
                 let bytes = Snapshot::of(&b).encode_to_vec();
                 b = Snapshot::decode(&bytes[..]).expect("own bytes").image();
@@ -404,7 +404,7 @@ fn replicas_are_spread_when_a_broker_comes_empty_or_when_it_is_asked_for() {
     let mut image = MetadataImage::default();
     let mut index = 0;
     let mut spread = |command: Command| {
-        // The first registration is that of a new cluster.
+        // The first registration creates the cluster.
         let envelope = at(version::NEWEST, Some(command));
         assert_eq!(apply(&mut image, envelope).refusal, 0);
         index += 1;
@@ -435,10 +435,14 @@ fn replicas_are_spread_when_a_broker_comes_empty_or_when_it_is_asked_for() {
         assert_eq!(spread(register(id)), None, "there is nothing to spread");
     }
     assert_eq!(spread(Command::CreateTopic(topic("a", 1))), None);
-    assert_eq!(spread(register(2)), None, "it has what it had");
-    let first = spread(register(4)).expect("a newcomer");
-    // A wish that came meanwhile is not fulfilled with the first one.
-    let second = spread(set(None, BALANCE, Some("true"))).expect("asked for");
+    assert_eq!(
+        spread(register(2)),
+        None,
+        "the broker still has its replicas"
+    );
+    let first = spread(register(4)).expect("a new broker");
+    // Finishing the first request does not finish a later one.
+    let second = spread(set(None, BALANCE, Some("true"))).expect("requested");
     assert_ne!(first, second);
     let finish = |id| Command::FinishSpread(FinishSpread { id });
     assert_eq!(spread(finish(first)), Some(second));
@@ -447,7 +451,7 @@ fn replicas_are_spread_when_a_broker_comes_empty_or_when_it_is_asked_for() {
     assert_eq!(spread(set(Some(1), DECOMMISSION, Some("true"))), None);
     assert!(spread(set(Some(1), DECOMMISSION, None)).is_some());
 
-    // Where builds may be that do not keep the wish, there is none.
+    // No request is stored while the cluster may have builds that do not support it.
     let mut older = MetadataImage::default();
     for command in [
         register(1),

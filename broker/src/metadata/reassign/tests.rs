@@ -56,7 +56,7 @@ fn change(image: &mut MetadataImage, target: &[i32], factor_may_change: bool) ->
     reply.outcomes[0].refusal()
 }
 
-/// The leader tells of the end of the move `id`.
+/// The leader reports that reassignment `id` is complete.
 fn end_of(image: &mut MetadataImage, id: u64) -> Refusal {
     let command = Command::FinishReassignment(FinishReassignment {
         topic_id: TOPIC.as_bytes().to_vec(),
@@ -66,7 +66,7 @@ fn end_of(image: &mut MetadataImage, id: u64) -> Refusal {
     run(image, command).refusal()
 }
 
-/// It ends the move there is; 0 is none's.
+/// Completes the current reassignment, or uses the unused id 0 if there is none.
 fn end(image: &mut MetadataImage) -> Refusal {
     let id = meta(image).reassignment.as_ref().map_or(0, |m| m.id);
     end_of(image, id)
@@ -132,7 +132,8 @@ fn a_replica_that_is_being_removed_cannot_come_back_before_it_is_gone() {
     let mut image = cluster();
     change(&mut image, &[4, 2, 3], false);
     end(&mut image);
-    // Wanted again before the broker has begun: it goes on with what it has, as a newcomer.
+    // Assigned again before the removal began: the replica keeps its data, but is no longer a
+    // founder.
     assert_eq!(change(&mut image, &[1, 2, 3], false), Refusal::None);
     assert_eq!(
         remove(&mut image, 1, false),
@@ -217,8 +218,8 @@ fn a_broker_is_unregistered_once_it_has_no_replicas_and_its_id_never_comes_back(
     }
 }
 
-/// A leader that is late tells of the end of a move that was changed and changed back meanwhile:
-/// the voters may be others by now.
+/// A slow leader completes a reassignment that was changed and changed back meanwhile. The voters
+/// may differ by now.
 #[test]
 fn the_end_of_an_earlier_move_ends_no_later_one() {
     let mut image = cluster();
@@ -233,8 +234,8 @@ fn the_end_of_an_earlier_move_ends_no_later_one() {
 }
 
 proptest! {
-    /// Whatever is asked for in whatever order: what may still vote is in the replica set, founders
-    /// were never away, nothing is both a replica and dropped, and a snapshot holds all of it.
+    /// For any sequence of commands: every possible voter is in the replica set, no founder was
+    /// ever removed, no replica is also dropped, and a snapshot preserves the state.
     #[test]
     fn replicas_are_never_forgotten(
         steps in proptest::collection::vec((0..4_u8, proptest::collection::btree_set(1..6_i32, 0..4)), 0..40)
