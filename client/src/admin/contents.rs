@@ -109,7 +109,7 @@ impl Admin {
         let request = DescribeLogDirsRequest::default().with_topics(Some(topics.collect()));
         let connection = self.cluster.broker(broker, Lane::Main).await?;
         let response = self.cluster.send(&connection, &request, deadline).await?;
-        Error::check("describe the partition sizes", response.error_code, None)?;
+        Error::check("get the partition sizes", response.error_code, None)?;
         let topics = response
             .results
             .into_iter()
