@@ -157,7 +157,7 @@ impl Admin {
             for partition in topic.partitions {
                 let place = TopicPartition::new(&*topic.topic_name, partition.partition_index);
                 let message = partition.error_message.as_deref();
-                let what = format!("describe the offset of share group {group_id:?} in {place}");
+                let what = format!("get the offset of share group {group_id:?} in {place}");
                 let checked = Error::check(what, partition.error_code, message);
                 found.insert(place, checked.map(|()| partition.into()));
             }
