@@ -90,7 +90,8 @@ impl Cluster {
             Error::Connection { address, reason }
                 if self.inner.config.sasl.is_none() && reason == CLOSED =>
             {
-                let reason = format!("{reason}; the listener may require SASL authentication");
+                let reason =
+                    format!("{reason}, possibly because it wants a login (SASL authentication)");
                 Error::Connection { address, reason }
             }
             error => error,
@@ -387,12 +388,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_listener_that_wants_a_login_is_suspected() {
         let error = Cluster::connect(mock::client(|_| None)).await.unwrap_err();
-        assert!(
-            error
-                .to_string()
-                .contains("may require SASL authentication"),
-            "{error}"
-        );
+        assert!(error.to_string().contains("wants a login"), "{error}");
     }
 
     #[tokio::test(start_paused = true)]

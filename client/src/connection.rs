@@ -93,7 +93,7 @@ impl Connection {
         let opening = async {
             let connecting = Connected::to(&address, config);
             let waits = Waits::new(config);
-            let stream = waits.watch(connecting, || fail("no response yet".to_owned()));
+            let stream = waits.watch(connecting, || fail("no answer yet".to_owned()));
             let stream = stream.await;
             let stream = stream.map_err(|e| fail(e.to_string()))?;
             let socket = stream.socket().map_err(|e| fail(e.to_string()))?;
@@ -164,10 +164,7 @@ impl Connection {
             }),
             Err(e) if e.kind() == std::io::ErrorKind::UnexpectedEof => Err(Error::Connection {
                 address,
-                reason:
-                    "the connection was closed during the TLS handshake; does the listener use \
-                     TLS?"
-                        .to_owned(),
+                reason: "the connection was closed when TLS began; does it speak TLS?".to_owned(),
             }),
             Err(e) => Err(Error::Connection {
                 address,
@@ -511,7 +508,7 @@ fn late(api: i16) -> String {
         Ok(ApiKey::JoinGroup | ApiKey::SyncGroup) => {
             "the group is waiting for its members".to_owned()
         }
-        _ => format!("no response to {} yet", named(&api)),
+        _ => format!("no answer to {} yet", named(&api)),
     }
 }
 
@@ -550,7 +547,7 @@ mod tests {
         let request = HeartbeatRequest::default();
         let error = connection.send(4, &request, limit).await.unwrap_err();
         assert!(error.is_silence(), "{error}");
-        let expected = "connection to mock:9000: no response to Heartbeat yet";
+        let expected = "connection to mock:9000: no answer to Heartbeat yet";
         let causes = heard.causes.lock();
         assert!(causes.iter().any(|told| told == expected), "{causes:?}");
     }
