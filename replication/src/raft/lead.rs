@@ -1,4 +1,4 @@
-//! The leader's part: what it writes, what its followers have of it, and what is committed by that.
+//! The leader role: appends entries, tracks the followers' progress and advances the commit index.
 
 use super::follow::Append;
 use super::follower::{Follower, Pace};
@@ -13,11 +13,11 @@ use tokio::time::Instant;
 /// A leader's state.
 #[derive(Clone)]
 pub(super) struct Lead {
-    /// How far its own log is durable.
+    /// End of the leader's own durable log.
     reached: u64,
-    /// The entry that it began with: once that is committed, all before it is.
+    /// Index of the leader's first entry. Once it is committed, so are all earlier entries.
     pub(super) first: u64,
-    /// It gives up its leadership, and writes no more.
+    /// A leader transfer is in progress, so no more entries are appended.
     gives_up: bool,
     followers: Vec<Follower>,
 }
@@ -28,16 +28,16 @@ impl Lead {
     }
 }
 
-/// Why a leader does not do what it was asked for.
+/// Why the leader rejects a proposal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
-    #[error("this replica does not lead")]
+    #[error("this replica is not the leader")]
     DoesNotLead,
-    #[error("the last change of members is not committed yet")]
+    #[error("the previous membership change is not committed yet")]
     IsChanging,
-    #[error("the members cannot change like that")]
+    #[error("the membership change is invalid or has no effect")]
     NoChange,
-    #[error("a leader transfers leadership before it is removed")]
+    #[error("the leader must transfer leadership before it is removed")]
     RemovesLeader,
 }
 
@@ -56,12 +56,12 @@ impl<A> Raft<A> {
         }
     }
 
-    /// A majority has voted for this replica.
+    /// Becomes the leader after winning an election.
     pub(super) fn lead(&mut self, now: Instant, out: &mut impl Outside<A>) {
         self.vote.committed = true;
         let end = self.end();
         self.role = Role::Leading(Box::new(Lead {
-            // Its vote is durable, and so is what was written before.
+            // The vote is durable, and so are all earlier writes.
             reached: end,
             first: end,
             gives_up: false,
@@ -71,7 +71,7 @@ impl<A> Raft<A> {
         self.write(now, vec![Payload::Blank], out);
     }
 
-    /// Has a follower for each other member.
+    /// Tracks the progress of exactly the other current members.
     fn meet_members(&mut self) {
         let (me, end) = (self.me, self.end());
         let nodes = self.memberships.newest().members.clone();
@@ -95,7 +95,7 @@ impl<A> Raft<A> {
         self.take(entries, out);
         if changes_members {
             // A removed voter must not receive its removal. It would never campaign again, and with
-            // the longer log it would refuse the replicas that still need its vote.
+            // its longer log it would deny the replicas that still need its vote.
             self.meet_members();
         }
         let end = self.end();
@@ -103,10 +103,10 @@ impl<A> Raft<A> {
         self.send_all(now, out);
     }
 
-    /// Writes entries, if this replica leads; the first one's id.
+    /// Appends entries and returns the id of the first.
     ///
     /// # Errors
-    /// [`Refused::DoesNotLead`], also while it hands over.
+    /// [`Refused::DoesNotLead`] unless this replica leads, and during a leader transfer.
     pub fn propose(
         &mut self,
         now: Instant,
@@ -121,12 +121,12 @@ impl<A> Raft<A> {
         Ok(LogId { term, index })
     }
 
-    /// Writes the next members, which count at once; the entry's id.
+    /// Appends the next configuration, which takes effect immediately, and returns the entry's id.
     ///
     /// # Errors
-    /// While the last ones are not committed, nor an entry of this leader: another one may have
-    /// changed them. Also when the change would remove this leader, which could then be the only
-    /// replica with the entry, and unable to campaign.
+    /// Fails until the previous configuration and an entry of this leader are committed, since
+    /// another leader may have changed the members. Also fails if the change would remove this
+    /// leader, which could then be the only replica with the entry, and unable to campaign.
     pub fn change_members(
         &mut self,
         now: Instant,
@@ -144,8 +144,7 @@ impl<A> Raft<A> {
         self.propose(now, vec![Payload::Membership(next.into())], out)
     }
 
-    /// Hands leadership to `to`. From then on this replica writes nothing, and knows of no majority
-    /// that follows it.
+    /// Transfers leadership to `to`. From then on this replica appends nothing and holds no lease.
     pub fn hand_over(&mut self, to: BrokerId, out: &mut impl Outside<A>) {
         let (from, last) = (self.vote, self.last());
         let Some(lead) = self.lead_mut() else { return };
@@ -162,7 +161,7 @@ impl<A> Raft<A> {
         }
     }
 
-    /// Sends a follower what it lacks, as much as may be under way.
+    /// Sends a follower its missing entries, up to the in-flight limit.
     fn send(&mut self, now: Instant, follower: usize, out: &mut impl Outside<A>) {
         let end = self.end();
         let commit = self.terms.before(self.committed);
@@ -225,7 +224,7 @@ impl<A> Raft<A> {
         }
     }
 
-    /// A follower may be sent more again.
+    /// Resumes sending to a paused follower.
     pub fn go_on(&mut self, now: Instant, to: BrokerId, out: &mut impl Outside<A>) {
         if let Some(at) = self.position(to) {
             self.followers_mut()[at].is_held = false;
@@ -233,7 +232,7 @@ impl<A> Raft<A> {
         }
     }
 
-    /// There is a new connection to a follower: what was under way is lost, or was not answered.
+    /// Handles a new connection to a follower. In-flight requests or their responses are lost.
     pub fn connected(&mut self, now: Instant, to: BrokerId, out: &mut impl Outside<A>) {
         if let Some(at) = self.position(to) {
             let follower = &mut self.followers_mut()[at];
@@ -243,7 +242,7 @@ impl<A> Raft<A> {
         }
     }
 
-    /// A replica has lost its past, and says so itself.
+    /// Resets the progress of a replica that reports having lost its state.
     pub fn forget_follower(&mut self, now: Instant, id: BrokerId, out: &mut impl Outside<A>) {
         let end = self.end();
         if let Some(at) = self.position(id) {
@@ -258,7 +257,7 @@ impl<A> Raft<A> {
         self.followers().iter().position(|f| f.id == id)
     }
 
-    /// The others, on the leader.
+    /// The progress of the other members; empty unless this replica leads.
     pub fn followers(&self) -> &[Follower] {
         self.lead_ref().map_or(&[], |lead| &lead.followers)
     }
@@ -267,8 +266,8 @@ impl<A> Raft<A> {
         self.lead_mut().map_or(&mut [], |lead| &mut lead.followers)
     }
 
-    /// Another replica has answered. One that refuses should be asked again later, by [`Raft::go_on`]:
-    /// how often it has in a row.
+    /// Handles a response. If a follower rejected the request, returns its number of consecutive
+    /// rejections; the caller should then call [`Raft::resume`] after a delay.
     pub fn answered(
         &mut self,
         now: Instant,
@@ -313,8 +312,8 @@ impl<A> Raft<A> {
         }
     }
 
-    /// Commits what a majority has, if an entry of this leader is among it: only that rules out that
-    /// another one replaces it (Raft's figure 8).
+    /// Commits the entries that a majority has, provided the last is from this leader's term.
+    /// Otherwise another leader could still overwrite them (figure 8 of the Raft paper).
     fn commit(&mut self, now: Instant) {
         let Some(lead) = self.lead_ref() else { return };
         let has = |node: BrokerId| match node == self.me {
@@ -331,16 +330,16 @@ impl<A> Raft<A> {
         }
     }
 
-    /// Whether something is committed that a follower was not told, and then whether consumers read
-    /// from such a one.
+    /// `Some` if any follower has not been sent the current commit index, with whether consumers
+    /// fetch from such a follower.
     pub fn untold(&self) -> Option<bool> {
         let flowing = self.followers().iter().filter(|f| f.pace == Pace::Flowing);
         let untold = flowing.filter(|f| f.untold.is_some());
         untold.map(|f| f.is_read).max()
     }
 
-    /// Tells followers what is committed, if they were not told for as long as `after` says of those
-    /// that consumers read from, and of others. Nobody answers to that.
+    /// Sends the commit index to followers that have lacked it for at least `after(has_readers)`.
+    /// These messages get no response.
     pub fn tell_commits(
         &mut self,
         now: Instant,
@@ -370,13 +369,13 @@ impl<A> Raft<A> {
         }
     }
 
-    /// Has all followers answer that they follow.
+    /// Sends every follower a message that it must acknowledge.
     pub fn ask_followers(&mut self, now: Instant, out: &mut impl Outside<A>) {
         let commit = self.terms.before(self.committed);
         for at in 0..self.followers().len() {
             let follower = &self.followers()[at];
             if follower.takes_more(self.end()) {
-                // What it lacks is a question as well.
+                // The missing entries serve as the heartbeat.
                 self.send(now, at, out);
                 continue;
             }
@@ -405,14 +404,14 @@ impl<A> Raft<A> {
         }
     }
 
-    /// When a majority last followed this leader for certain; `None` where it does not lead, and once
-    /// it gives up.
+    /// The latest time at which a majority is known to have followed this leader; `None` on other
+    /// replicas and during a leader transfer.
     pub fn followed(&self, now: Instant) -> Option<Instant> {
         self.followed_with(now, |_, heard| heard)
     }
 
-    /// As [`Raft::followed`], where `extend` moves the time of a follower's last response forward to
-    /// the last renewal of a broker lease that covers it.
+    /// Like [`Raft::followed`], where `extend` moves the time of a follower's last response forward
+    /// to the last renewal of a broker lease that covers it.
     pub fn followed_with(
         &self,
         now: Instant,
@@ -430,24 +429,25 @@ impl<A> Raft<A> {
         self.followed(now).is_some_and(|at| now - at < within)
     }
 
-    /// Whether it hands its leadership over.
+    /// Whether a leader transfer is in progress.
     pub fn gives_up(&self) -> bool {
         self.lead_ref().is_some_and(|lead| lead.gives_up)
     }
 
-    /// How far its own log is durable, on the leader.
+    /// End of the leader's own durable log; `None` on other replicas.
     pub fn reaches(&self) -> Option<u64> {
         self.lead_ref().map(|lead| lead.reached)
     }
 
-    /// Up to where all that live have been sent the log: what is before need not be kept for them.
+    /// The end up to which all connected followers have been sent the log. Earlier entries need not
+    /// be kept for them.
     pub fn sent_to_all(&self) -> u64 {
         let live = |f: &&Follower| matches!(f.pace, Pace::Asking | Pace::Flowing);
         let sent = self.followers().iter().filter(live).map(|f| f.next);
         sent.min().unwrap_or(u64::MAX)
     }
 
-    /// A follower says whether consumers read from it.
+    /// Records whether consumers fetch from a follower.
     pub fn note_read(&mut self, from: BrokerId, is_read: bool) {
         if let Some(at) = self.position(from) {
             self.followers_mut()[at].is_read = is_read;

@@ -1,32 +1,32 @@
-//! Who takes part in a group, and what a majority of them has.
+//! Raft configurations: the members of a group, and majorities among them.
 
 use crate::ids::BrokerId;
 use crate::types::LogId;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// The members that one entry names.
+/// The members listed in one configuration entry.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct Membership {
-    /// The sets of voters: one, or two while they change (joint consensus); none before the group is
-    /// formed. Each has to agree.
+    /// The voter sets: one normally, two during joint consensus, none before bootstrap. A decision
+    /// needs a majority of each.
     pub configs: Vec<BTreeSet<BrokerId>>,
     /// Voters and learners.
     pub nodes: BTreeSet<BrokerId>,
 }
 
-/// A step to other members.
+/// One step of a membership change.
 #[derive(Debug, Clone)]
 pub enum Change {
     AddLearners(BTreeSet<BrokerId>),
-    /// These are to be the voters: at first together with the present ones, and alone when it is
-    /// done once more.
+    /// Sets the voters. Applied once, it enters joint consensus with the current voters; applied
+    /// again, it leaves it.
     Voters(BTreeSet<BrokerId>),
     RemoveLearners(BTreeSet<BrokerId>),
 }
 
 impl Membership {
-    /// Of a group that is formed.
+    /// A configuration with only these voters.
     pub fn of_voters(voters: BTreeSet<BrokerId>) -> Membership {
         Membership {
             nodes: voters.clone(),
@@ -43,7 +43,7 @@ impl Membership {
         nodes.filter(|node| !self.is_voter(*node))
     }
 
-    /// The greatest value that a majority has reached, of each set of voters; `None` without any.
+    /// The highest value that a majority of each voter set has reached; `None` without voters.
     pub fn majority_has<T: Ord + Copy>(&self, of: impl Fn(BrokerId) -> T) -> Option<T> {
         let of = &of;
         let of_one = |voters: &BTreeSet<BrokerId>| {
@@ -54,12 +54,12 @@ impl Membership {
         self.configs.iter().map(of_one).min().flatten()
     }
 
-    /// Whether a majority does, of each set of voters.
+    /// Whether `predicate` holds for a majority of each voter set.
     pub fn majority(&self, does: impl Fn(BrokerId) -> bool) -> bool {
         self.majority_has(does) == Some(true)
     }
 
-    /// The members after a step; `None` when it changes nothing or is not possible.
+    /// The configuration after `change`; `None` if the change is invalid or has no effect.
     pub fn after(&self, change: &Change) -> Option<Membership> {
         let mut next = self.clone();
         match change {
@@ -74,7 +74,7 @@ impl Membership {
                     true => vec![newest],
                     false => vec![newest, voters.clone()],
                 };
-                // Voters that go leave the group; learners stay.
+                // Removed voters leave the group; learners stay.
                 let stays = |node: &BrokerId| {
                     next.configs.iter().any(|c| c.contains(node)) || !self.is_voter(*node)
                 };
@@ -86,16 +86,16 @@ impl Membership {
     }
 }
 
-/// Members and the entry that names them.
+/// A configuration and the id of its entry.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct GroupMembership {
-    /// `None` before the group is formed.
+    /// `None` before the group is bootstrapped.
     pub log_id: Option<LogId>,
     pub members: Arc<Membership>,
 }
 
-/// The members that a log has named: the last ones count, committed or not. Those before are kept as
-/// long as their successors may be removed from the log.
+/// The configurations in a log. The newest is in effect, committed or not. Older ones are kept
+/// while their successors can still be truncated.
 #[derive(Debug, Clone, Hash)]
 pub struct Memberships(Vec<GroupMembership>);
 
@@ -104,9 +104,9 @@ impl Memberships {
         Memberships(vec![first])
     }
 
-    /// Those that count.
+    /// The configuration in effect.
     pub fn newest(&self) -> &GroupMembership {
-        // There is always one.
+        // The list is never empty.
         &self.0[self.0.len() - 1]
     }
 
@@ -118,7 +118,7 @@ impl Memberships {
         self.0.push(next);
     }
 
-    /// The entries from `end` on are gone.
+    /// Drops the configurations in entries from `end` on.
     pub fn truncate(&mut self, end: u64) {
         let is_gone = |m: &GroupMembership| m.log_id.is_some_and(|id| id.index >= end);
         while self.0.len() > 1 && is_gone(self.newest()) {
@@ -146,7 +146,7 @@ impl Memberships {
         }
     }
 
-    /// The entries before `end` stay for good.
+    /// Drops the configurations superseded by one before `end`, the committed end.
     pub fn settle(&mut self, end: u64) {
         if self.0.len() > 1 {
             let stays = |m: &GroupMembership| m.log_id.is_none_or(|id| id.index < end);
@@ -155,7 +155,7 @@ impl Memberships {
         }
     }
 
-    /// Whether those that count are in an entry before `end`.
+    /// Whether the configuration in effect is in an entry before `end`.
     pub fn are_before(&self, end: u64) -> bool {
         self.newest().log_id.is_none_or(|id| id.index < end)
     }
@@ -196,7 +196,7 @@ mod tests {
     fn voters_change_in_two_steps_and_learners_in_one() {
         let first = Membership::of_voters(set(&[1, 2, 3]));
         let to = Change::Voters(set(&[2, 3, 4]));
-        assert_eq!(first.after(&to), None, "broker 4 has not learned");
+        assert_eq!(first.after(&to), None, "broker 4 is not a learner yet");
         let learns = first.after(&Change::AddLearners(set(&[4, 5])));
         let learns = learns.expect("a change");
         assert_eq!(learns.learners().collect::<BTreeSet<_>>(), set(&[4, 5]));
@@ -225,6 +225,10 @@ mod tests {
         all.truncate(7);
         assert_eq!(*all.newest(), at(5, &[1, 2]));
         all.truncate(0);
-        assert_eq!(*all.newest(), at(5, &[1, 2]), "it was settled");
+        assert_eq!(
+            *all.newest(),
+            at(5, &[1, 2]),
+            "a committed configuration is never truncated"
+        );
     }
 }

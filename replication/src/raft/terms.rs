@@ -1,8 +1,8 @@
-//! Which term each entry of a log is from.
+//! The term of each log entry.
 
 use crate::types::LogId;
 
-/// The terms of a log's entries, as far back as they are known: a run for each term.
+/// The terms of a log's entries, run-length encoded, as far back as they are known.
 #[derive(Debug, Clone, Default, Hash)]
 pub struct Terms {
     /// `(first index, term)`, in order.
@@ -11,8 +11,8 @@ pub struct Terms {
 }
 
 impl Terms {
-    /// Of a log that has forgotten all up to `purged`, which is remembered itself, and has `entries`
-    /// after it.
+    /// The terms of a log that is purged up to `purged`, whose own term is kept, followed by
+    /// `entries`.
     pub fn new(purged: Option<LogId>, entries: impl Iterator<Item = LogId>) -> Terms {
         let mut terms = Terms::default();
         purged
@@ -27,7 +27,7 @@ impl Terms {
         self.end
     }
 
-    /// The lowest index whose term is remembered; 0 for an empty log.
+    /// The lowest index whose term is known; 0 for an empty log.
     pub fn first_index(&self) -> u64 {
         self.runs.first().map_or(0, |(first, _)| *first)
     }
@@ -38,7 +38,7 @@ impl Terms {
         Some(LogId { term, index })
     }
 
-    /// The term of an entry; `None` where there is none, or none is remembered.
+    /// The term of an entry; `None` if it does not exist or is purged.
     pub fn at(&self, index: u64) -> Option<u64> {
         if index >= self.end {
             return None;
@@ -47,7 +47,7 @@ impl Terms {
         Some(self.runs[run.checked_sub(1)?].1)
     }
 
-    /// The entry in front of `end`; `None` where nothing is remembered of it.
+    /// The entry before `end`; `None` if its term is unknown.
     pub fn before(&self, end: u64) -> Option<LogId> {
         let index = end.checked_sub(1)?;
         let term = self.at(index)?;
@@ -68,7 +68,7 @@ impl Terms {
         while self.runs.pop_if(|(first, _)| *first >= end).is_some() {}
     }
 
-    /// Forgets the entries before `index`.
+    /// Drops the entries before `index`.
     pub fn forget_before(&mut self, index: u64) {
         let index = index.min(self.end.saturating_sub(1));
         let run = self.runs.partition_point(|(first, _)| *first <= index);
@@ -78,7 +78,7 @@ impl Terms {
         }
     }
 
-    /// Forgets all, and begins anew with one entry.
+    /// Drops all entries and restarts with `id`.
     pub fn begin_with(&mut self, id: LogId) {
         self.runs.clear();
         self.push(id);
@@ -108,7 +108,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(256))]
 
-        /// Against a list of all terms.
+        /// Compares against a plain list of terms.
         #[test]
         fn terms_are_those_of_the_entries(steps in prop::collection::vec(step(), 0..60)) {
             let mut terms = Terms::default();
@@ -121,7 +121,7 @@ mod tests {
                         model.push(term);
                     }
                     Step::Truncate(at) if !model.is_empty() => {
-                        // What is forgotten is committed, and never removed.
+                        // Purged entries are committed, and never truncated.
                         let end = first + 1 + at.index(model.len() - first);
                         model.truncate(end);
                         terms.truncate(end as u64);

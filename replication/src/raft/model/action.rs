@@ -57,7 +57,7 @@ impl fmt::Debug for Set {
 pub enum Operation {
     Campaign,
     Propose,
-    /// The leader probes its followers and sends them what they lack.
+    /// The leader probes its followers and sends them their missing entries.
     Replicate,
     Transfer(BrokerId),
     /// The leader takes the next step of a reassignment to these voters.
@@ -102,7 +102,7 @@ pub enum Action {
     /// Restarts without the writes that are not durable.
     Crash,
     Checkpoint,
-    /// Forgets the applied entries, so that followers need a snapshot.
+    /// Purges the applied entries, so that followers need a snapshot.
     Purge,
     FinishSnapshot,
     /// Restarts with a corrupt journal.

@@ -36,7 +36,8 @@ impl World {
         hasher.finish()
     }
 
-    /// What a response to `request` would mean to its sender, if the sender still awaits it.
+    /// The round or in-flight slot that `request` occupies at its sender, if the sender still
+    /// awaits the response.
     fn meaning(&self, (from, to): (BrokerId, BrokerId), request: u64) -> Option<usize> {
         match &self.node(from).raft.role {
             Role::Following => None,

@@ -1,4 +1,4 @@
-//! What must hold in every state.
+//! Invariants that must hold in every state.
 
 use super::action::Set;
 use super::world::World;
@@ -9,7 +9,7 @@ use crate::raft::tests::node::membership_in;
 use crate::rebuild::Request;
 use crate::types::{Command, LogId, Payload, RaftEntry, end_of};
 
-/// What has happened in the whole group, which no replica knows.
+/// The global history of the group, which no single replica knows.
 #[derive(Clone, Hash)]
 pub struct History {
     pub committed: Vec<Committed>,

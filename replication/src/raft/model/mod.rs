@@ -1,11 +1,11 @@
 //! A model checker over the real Raft core, the reassignment planner and the rules of `rebuild/`.
 //!
-//! A `world` takes `action`s and checks `invariants` after each. `search` chooses them, `progress`
-//! checks that the group can go on, and `scripts` are sequences that are too long to be found by
-//! chance. The model has no clock: leases are checked by the random runs in `tests/`.
+//! A `world` executes `action`s and checks `invariants` after each. `search` chooses the actions,
+//! `progress` checks liveness, and `scripts` are sequences that are too long to be found by chance.
+//! The model has no clock: leases are checked by the random runs in `tests/`.
 //!
-//! `RAFT_MODEL_SCALE` multiplies the number of random walks, and a value above 1 also widens the bounds
-//! of the exhaustive searches. `RAFT_SEED` is the seed of the first walk.
+//! `RAFT_MODEL_SCALE` multiplies the number of random walks, and a value above 1 also widens the
+//! bounds of the exhaustive searches. `RAFT_SEED` is the seed of the first walk.
 
 mod action;
 mod fingerprint;

@@ -32,8 +32,8 @@ impl World {
         dead == Set(0) || has_majority(&committed.members, dead) && alive.all(can_win)
     }
 
-    /// Runs the replicas that are not `dead` fairly, as their brokers would, until a new entry is
-    /// committed and every living member has applied it.
+    /// Schedules the replicas that are not `dead` fairly, as their brokers would, until a new entry
+    /// is committed and every live member has applied it.
     pub fn check_progress(&self, dead: Set) {
         let mut world = self.clone();
         let alive = self.all().minus(dead);

@@ -16,7 +16,7 @@ pub struct Recovery {
     pub phase: Phase,
     /// Durable together with the vote.
     floor: Option<LogId>,
-    /// The marker file of a rebuild exists.
+    /// Whether the rebuild marker file exists.
     is_marked: bool,
     survey: Survey,
     barrier: Barrier,
@@ -101,7 +101,7 @@ impl World {
             && !later.any(|membership| membership.members.nodes.contains(&id))
     }
 
-    /// The replicas that the settings or the metadata name.
+    /// The replicas listed in the settings or the metadata.
     fn known(&self) -> Vec<BrokerId> {
         match self.setup.known {
             Known::Seeds => self.setup.founders.iter().collect(),

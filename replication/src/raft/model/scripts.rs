@@ -13,7 +13,7 @@ use crate::raft::members::Change;
 use crate::raft::tests::node::To;
 use crate::rebuild::{Known, Phase};
 
-/// The hops after which a candidate has won, and has replicated nothing.
+/// The number of hops after which a candidate has won but has replicated nothing.
 const ELECTED: u8 = 4;
 
 struct Script {
@@ -118,7 +118,11 @@ fn an_entry_of_an_earlier_term_is_not_committed_by_counting_replicas() {
     s.elect(3, with(&[2]).hops(ELECTED));
     s.run(1, Campaign, with(&[2]));
     s.run(1, Campaign, with(&[2]).hops(ELECTED + 4));
-    assert_eq!(s.raft(1).followers()[0].matched, 3, "two of three have it");
+    assert_eq!(
+        s.raft(1).followers()[0].matched,
+        3,
+        "two of three replicas have the entry"
+    );
     assert!(s.raft(1).committed() < 3);
     s.goes_on_without(&[1]);
 }

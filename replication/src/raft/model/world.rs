@@ -58,7 +58,7 @@ pub struct World {
 pub const EPOCH_SHIFT: u32 = 40;
 
 impl World {
-    /// A group whose founders have the first entry, and no leader.
+    /// A group whose initial voters have the first entry, and no leader.
     pub fn new(setup: Setup) -> World {
         let now = Instant::now();
         let founders: Vec<BrokerId> = setup.founders.iter().collect();
@@ -334,7 +334,7 @@ impl World {
     fn deliver_response(&mut self, from: BrokerId, to: BrokerId) {
         if let Some(Packet::Answer(request, answer)) = self.link_mut(from, to).responses.pop_front()
         {
-            // A follower that refuses is tried again when the connection is renewed.
+            // A follower that rejects a request is retried after the next reconnect.
             self.with(from, |node, now| {
                 node.raft
                     .answered(now, to, request, answer, &mut node.hands);

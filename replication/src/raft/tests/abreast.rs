@@ -1,4 +1,4 @@
-//! When a follower may say that its log ends where its leader's does.
+//! When a follower considers itself caught up with its leader.
 
 use super::super::{Append, CopyOf, LEASE};
 use super::node::Node;
@@ -17,7 +17,7 @@ fn vote(term: u64) -> Vote {
     }
 }
 
-/// The leader of `term` sends `entries` of term 1, and says that all before `committed` is.
+/// The leader of `term` sends `entries` of term 1, with the commit end `committed`.
 fn hear(node: &mut Node, now: Instant, term: u64, entries: Range<u64>, committed: u64) {
     let id = |index| LogId { term: 1, index };
     let entry = |index| RaftEntry {
@@ -33,7 +33,7 @@ fn hear(node: &mut Node, now: Instant, term: u64, entries: Range<u64>, committed
     node.raft.append(now, append, (LEADER, 1), &mut node.hands);
 }
 
-/// One that is abreast with three entries.
+/// A follower that is caught up with three entries.
 fn follower(now: Instant) -> Node {
     let mut node = Node::new(BrokerId(2), now, true);
     hear(&mut node, now, 1, 0..3, 3);
@@ -41,7 +41,7 @@ fn follower(now: Instant) -> Node {
     node
 }
 
-/// Or consumers would be sent away whenever it is the slowest of three.
+/// Otherwise consumers would be redirected whenever their follower is the slowest of three.
 #[test]
 fn what_is_on_its_way_is_not_missed() {
     let now = Instant::now();
@@ -69,7 +69,7 @@ fn a_new_leader_does_not_know_at_first_what_is_committed() {
     assert!(!node.raft.is_abreast(3));
 }
 
-/// Where nothing more is written, the offer is all that it hears.
+/// If nothing more is written, the snapshot is the only message that the follower receives.
 #[test]
 fn a_copy_tells_what_was_missed() {
     let now = Instant::now();

@@ -1,5 +1,5 @@
-//! Whole groups of cores in one thread: a seed decides what happens next. Messages take any time,
-//! connections break, disks are behind, and replicas crash with what their disks hold.
+//! Randomized tests that run whole groups in one thread, driven by a seed. Messages are delayed
+//! arbitrarily, connections break, disks lag, and replicas crash and keep only their durable state.
 
 mod abreast;
 pub mod cluster;
@@ -15,10 +15,11 @@ use node::{Effect, Node};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Steps of a run before everything is mended.
+/// Steps of a run before all faults are healed.
 const STEPS: usize = 2_500;
 
-/// `RAFT_SEED` and `RAFT_SEEDS` choose others, `RAFT_SHOW` prints each step.
+/// Reads a number from the environment. `RAFT_SEED` and `RAFT_SEEDS` select the seeds; `RAFT_SHOW`
+/// prints each step.
 pub fn number(name: &str, otherwise: u64) -> u64 {
     let given = std::env::var(name).ok();
     given.map_or(otherwise, |text| text.parse().expect("a number"))
@@ -41,7 +42,7 @@ fn what_is_committed_stays_and_mended_groups_go_on() {
     println!("{committed} entries committed");
 }
 
-/// Its leader counts on its last answer, whoever tells it of another term.
+/// The leader relies on the follower's last response, even if the follower learns of a higher term.
 #[test]
 fn a_follower_keeps_its_promise_when_it_hears_of_a_later_term() {
     let now = Instant::now();
