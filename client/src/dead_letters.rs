@@ -1,4 +1,5 @@
-//! Records that cannot be dealt with: tried again, and in the end put aside with the reason.
+//! Retries records whose handler fails, and finally writes them to a dead-letter topic with the
+//! reason.
 
 use crate::boxed;
 use crate::consumer::Consumer;
@@ -20,27 +21,28 @@ const PARTITION: &str = "dlq.partition";
 const OFFSET: &str = "dlq.offset";
 /// How many retry topics the record has been through.
 const ROUND: &str = "dlq.round";
-/// Not to be tried before this, in milliseconds since 1970.
+/// The earliest retry time, in milliseconds since the Unix epoch.
 const DUE: &str = "dlq.due";
 
-/// What became of a record.
+/// The outcome of handling a record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Handled {
-    /// The handler dealt with it.
+    /// The handler succeeded.
     Done,
-    /// It waits in a retry topic.
+    /// The record was written to a retry topic.
     Later,
-    /// It is in the dead-letter topic.
+    /// The record was written to the dead-letter topic.
     PutAside,
 }
 
-/// A consumer whose records are handled one by one; what fails is tried again by a policy, in place
-/// or after a while through retry topics, and then put into `TOPIC.dlq` with the reason and its
-/// original position in headers (`dlq.reason`, `dlq.topic`, `dlq.partition`, `dlq.offset`).
+/// Wraps a consumer and handles its records one at a time. A failed record is retried according to
+/// a policy, first in place and then optionally through retry topics. It is finally written to
+/// `TOPIC.dlq` with the reason and its original position in headers (`dlq.reason`, `dlq.topic`,
+/// `dlq.partition`, `dlq.offset`).
 ///
-/// A record counts as dealt with once the handler succeeded or the record is written elsewhere: no
-/// record is lost, and after a crash some may be handled twice.
+/// A record counts as processed once the handler has succeeded or the record has been forwarded. No
+/// record is lost, but some may be handled twice after a crash.
 ///
 /// ```no_run
 /// # async fn example(consumer: tidelog_client::Consumer, producer: tidelog_client::Producer)
@@ -68,9 +70,9 @@ pub struct DeadLetters {
 }
 
 impl DeadLetters {
-    /// Handles the records of `consumer`; `producer` writes those that fail elsewhere. It must not
-    /// be transactional. `policy` says how often to try in place; without a limit in tries or time
-    /// nothing is ever put aside.
+    /// Handles the records of `consumer` and forwards failed ones with `producer`, which must not
+    /// be transactional. `policy` controls the retries in place; if it limits neither attempts nor
+    /// time, no record is ever dead-lettered.
     pub fn new(consumer: Consumer, producer: Producer, policy: RetryPolicy) -> DeadLetters {
         DeadLetters {
             consumer,
@@ -81,8 +83,8 @@ impl DeadLetters {
         }
     }
 
-    /// After the tries in place the record is tried again after each of these delays, through the
-    /// topics `TOPIC.retry.1`, `TOPIC.retry.2` and so on, while later records go on.
+    /// After the retries in place, retries a record after each of these delays through the topics
+    /// `TOPIC.retry.1`, `TOPIC.retry.2` and so on, without blocking later records.
     #[must_use]
     pub fn with_retry_topics(mut self, delays: impl Into<Vec<Duration>>) -> DeadLetters {
         self.delays = delays.into();
@@ -107,7 +109,7 @@ impl DeadLetters {
         self.consumer.subscribe(all).await
     }
 
-    /// The consumer, for what else is to be done with it.
+    /// Returns the underlying consumer.
     pub fn consumer(&mut self) -> &mut Consumer {
         &mut self.consumer
     }
@@ -115,8 +117,8 @@ impl DeadLetters {
     /// Waits for a record and handles it.
     ///
     /// # Errors
-    /// What keeps records from being read or written elsewhere; the record then comes again after
-    /// the next start. What the handler says never ends up here.
+    /// Fails if a record cannot be read or forwarded; it is then delivered again after a restart.
+    /// Handler errors are never returned.
     pub async fn next<E, F>(&mut self, mut handler: F) -> Result<Handled>
     where
         E: Display,
@@ -129,7 +131,7 @@ impl DeadLetters {
         self.put_elsewhere(&record, &reason).await
     }
 
-    /// Handles records until `handler` or the cluster fails for good, or the future is dropped.
+    /// Handles records until an error occurs or the future is dropped.
     ///
     /// # Errors
     /// As [`DeadLetters::next`].
@@ -143,7 +145,7 @@ impl DeadLetters {
         }
     }
 
-    /// Leaves the group after committing what is dealt with.
+    /// Commits the processed records and leaves the group.
     ///
     /// # Errors
     /// As [`Consumer::close`].
@@ -152,7 +154,7 @@ impl DeadLetters {
         self.consumer.close().await
     }
 
-    /// The next record that is due; partitions whose next one is not are paused meanwhile.
+    /// Returns the next record that is due, pausing each partition whose next record is not.
     #[boxed]
     async fn due_record(&mut self) -> Result<ConsumerRecord> {
         loop {
@@ -205,7 +207,7 @@ impl DeadLetters {
                 return Err(reason);
             }
             tracing::debug!(
-                "{}-{} offset {}: trying again after {reason}",
+                "{}-{} offset {}: retrying after error: {reason}",
                 record.topic,
                 record.partition,
                 record.offset
@@ -266,7 +268,7 @@ fn retry_topic(topic: &str, round: usize) -> String {
     format!("{topic}.retry.{round}")
 }
 
-/// Waits until then, or for ever.
+/// Waits until `at`, or forever if it is `None`.
 async fn wait_until(at: Option<Instant>) {
     match at {
         Some(at) => sleep_until(at).await,

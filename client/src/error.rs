@@ -1,190 +1,189 @@
-//! What can go wrong, and which of it passes by itself.
+//! The error type and its classification into retriable and fatal errors.
 
 pub use crate::error_code::ErrorCode;
 use kafka_protocol::messages::ApiKey;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Every failure of this crate. Clones are cheap: one failed batch fails many records.
+/// The error type of this crate. Cloning is cheap, because one failed batch fails many records.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// None of the addresses to start from has a broker that answers.
-    #[error("no broker answered at {addresses}: {last}")]
+    /// No broker responded at any bootstrap address.
+    #[error("no broker responded at {addresses}: {last}")]
     NoBroker {
-        /// Those tried, as `host:port`, with commas between them.
+        /// The addresses tried, as comma-separated `host:port`.
         addresses: String,
-        /// What the last of them said.
+        /// The error from the last address.
         last: String,
     },
-    /// The connection was lost, refused, or broke the protocol.
+    /// A connection was lost or refused, or the peer violated the protocol.
     #[error("connection to {address}: {reason}")]
     Connection {
         /// `host:port` of the broker.
         address: Arc<str>,
-        /// What the socket or the protocol says.
+        /// The socket or protocol error.
         reason: String,
     },
-    /// The broker does not believe who the client says it is, or the other way round.
+    /// The broker failed to authenticate the client, or vice versa.
     #[error("authentication at {address}: {reason}")]
     Authentication {
         /// `host:port` of the broker.
         address: Arc<str>,
-        /// What the broker said, or what is wrong with its certificate or its proof.
+        /// The broker's message, or the problem with its certificate or SCRAM proof.
         reason: String,
     },
-    /// The broker and this client share no version of an API.
+    /// The broker and this client have no version of an API in common.
     #[error(
-        "the broker at {address} speaks no version of {} that this client does; \
-         update the older of the two",
+        "the broker at {address} supports no version of {} that this client supports; upgrade \
+         the older of the two",
         named(.api)
     )]
     Unsupported {
         /// `host:port` of the broker.
         address: Arc<str>,
-        /// Kafka's number of the API, such as 0 for Produce.
+        /// The API key, such as 0 for Produce.
         api: i16,
     },
-    /// The bytes from a broker make no sense.
-    #[error("malformed answer from {address}: {reason}")]
+    /// A response cannot be decoded.
+    #[error("malformed response from {address}: {reason}")]
     Malformed {
         /// `host:port` of the broker.
         address: Arc<str>,
-        /// Which part of the answer, and why.
+        /// The part of the response that is malformed, and why.
         reason: String,
     },
-    /// A broker refused.
+    /// A broker returned an error code.
     #[error("{what}: {}", describe(.code, .message))]
     Broker {
-        /// What was asked for, with the name of the thing.
+        /// The operation and the name of its resource.
         what: String,
-        /// Kafka's code; whether it may pass is in one table, [`ErrorCode::is_retriable`].
+        /// Kafka's error code; see [`ErrorCode::is_retriable`].
         code: ErrorCode,
-        /// The broker's own words, where the API has room for them.
+        /// The broker's error message, if the API has one.
         message: Option<String>,
     },
-    /// The controller knows no such topic, or no broker did for as long as `unknown_topic_timeout`.
+    /// The controller does not know the topic, or no broker knew it within `unknown_topic_timeout`.
     #[error("topic {topic:?} does not exist")]
     UnknownTopic {
-        /// The name asked for.
+        /// The requested topic name.
         topic: String,
     },
-    /// The topic has fewer partitions than that.
-    #[error("topic {topic:?} has no partition {partition}; it has {count}, counted from 0")]
+    /// The partition index is out of range.
+    #[error("topic {topic:?} has no partition {partition}; it has {count}, numbered from 0")]
     UnknownPartition {
         /// The topic's name.
         topic: String,
-        /// The index asked for.
+        /// The requested partition index.
         partition: i32,
-        /// How many there are: indexes are in `[0, count)`.
+        /// The partition count. Valid indexes are in `[0, count)`.
         count: usize,
     },
-    /// The partition has no leader just now.
+    /// The partition currently has no leader.
     #[error("partition {topic}-{partition} has no leader")]
     NoLeader {
         /// The topic's name.
         topic: String,
-        /// The partition's index, from 0 on.
+        /// The partition index.
         partition: i32,
     },
-    /// The deadline came before an answer that could be used.
-    #[error("{what}: gave up after {waited_ms} ms; last: {last}")]
+    /// The deadline passed without a usable response.
+    #[error("{what}: timed out after {waited_ms} ms; last error: {last}")]
     Timeout {
-        /// What was tried.
+        /// The operation.
         what: String,
-        /// Milliseconds since the call began, all its attempts and pauses included.
+        /// Milliseconds since the call began, including all attempts and backoff.
         waited_ms: u64,
         /// Why the last attempt failed.
         last: String,
     },
-    /// The request may or may not have been carried out: its answer was lost, and sending it again
-    /// could write the records twice.
+    /// The outcome of a produce request is unknown: its response was lost, and a retry could
+    /// duplicate the records.
     #[error("records for {topic}-{partition} may or may not have been written: {reason}")]
     Uncertain {
         /// The topic's name.
         topic: String,
-        /// The partition's index, from 0 on.
+        /// The partition index.
         partition: i32,
-        /// How the answer was lost.
+        /// How the response was lost.
         reason: String,
     },
-    /// The record is larger than a limit of this client.
-    #[error("a record of {bytes} bytes does not fit into {limit}; raise {setting}")]
+    /// The record exceeds a size limit of this client.
+    #[error("a record of {bytes} bytes exceeds the limit of {limit}; raise {setting}")]
     RecordTooLarge {
-        /// Key, value, headers and what frames them.
+        /// The size of the key, value, headers and framing.
         bytes: usize,
-        /// The most that fit, in bytes.
+        /// The limit in bytes.
         limit: usize,
-        /// The setting of this crate that is the limit, such as `buffer_bytes`.
+        /// The client setting that sets the limit, such as `buffer_bytes`.
         setting: &'static str,
     },
-    /// A record batch that a broker sent cannot be read.
-    #[error("damaged record batch at {topic}-{partition} offset {offset}: {reason}")]
+    /// A fetched record batch is corrupt.
+    #[error("corrupt record batch at {topic}-{partition} offset {offset}: {reason}")]
     DamagedBatch {
         /// The topic's name.
         topic: String,
-        /// The partition's index, from 0 on.
+        /// The partition index.
         partition: i32,
-        /// Where the batch begins, or was asked for when that is damaged too. Seeking past it skips
-        /// it.
+        /// The batch's base offset, or the requested offset if that is corrupt too. Seek past it to
+        /// skip the batch.
         offset: i64,
-        /// What is wrong with it.
+        /// What is wrong with the batch.
         reason: String,
     },
-    /// A setting has a value that cannot be used, or the call does not go with the settings.
+    /// A setting is invalid, or the call conflicts with the settings.
     #[error("{setting}: {reason}")]
     Config {
-        /// The field of this crate's configurations, or the call.
+        /// The name of the configuration field or method.
         setting: &'static str,
-        /// What is wrong, and what would be right.
+        /// The problem and its remedy.
         reason: String,
     },
-    /// The producer or consumer was closed before this was done.
+    /// The producer or consumer was closed before the operation completed.
     #[error("closed")]
     Closed,
-    /// Another producer with this transactional id, or another member with this instance id, has
-    /// taken over; this one can do nothing more.
-    #[error("{what} was taken over by another: {code}")]
+    /// This client was fenced by another producer with the same transactional ID, or another member
+    /// with the same instance ID. It cannot continue.
+    #[error("{what} was fenced by another instance: {code}")]
     Fenced {
-        /// The transactional id or the membership.
+        /// The transactional ID or the group membership.
         what: String,
-        /// How the broker said so.
+        /// The broker's error code.
         code: ErrorCode,
     },
-    /// The transaction has failed. Only aborting it is left, which dropping it does too.
+    /// The transaction has failed and can only be aborted. Dropping it also aborts it.
     #[error("the transaction must be aborted: {reason}")]
     TransactionFailed {
-        /// What failed in it first.
+        /// The first failure in the transaction.
         reason: String,
     },
-    /// Whether the transaction was committed is not known; it was or will be as a whole, or not at
-    /// all.
-    #[error("whether the transaction was committed is not known: {reason}")]
+    /// The outcome of the commit is unknown. The transaction still commits or aborts atomically.
+    #[error("the outcome of the transaction commit is unknown: {reason}")]
     TransactionUncertain {
-        /// How the answer was lost.
+        /// How the response was lost.
         reason: String,
     },
-    /// The group has given the partition to another member meanwhile: its records come again
-    /// there, and nothing was committed.
+    /// The group has assigned the partition to another member. Nothing was committed, and that
+    /// member reads the records again.
     #[error("the group {group:?} has rebalanced: {code}")]
     Rebalanced {
-        /// The group's id.
+        /// The group ID.
         group: String,
-        /// How the coordinator said so.
+        /// The coordinator's error code.
         code: ErrorCode,
     },
-    /// The record is no longer this member's, because its lock was over or its partition has another
-    /// leader. It comes again to some member of the share group, unless what was said of it had
-    /// arrived before.
+    /// This member no longer holds the record's acquisition lock, because the lock expired or the
+    /// partition's leader changed. The record is redelivered to the share group unless its
+    /// acknowledgement had already arrived.
     #[error("the lock of {topic}-{partition} offset {offset} is lost: {reason}")]
     LockLost {
         /// The topic's name.
         topic: String,
-        /// The partition's index, from 0 on.
+        /// The partition index.
         partition: i32,
-        /// The record's place in the partition.
+        /// The record's offset.
         offset: i64,
-        /// How it was lost.
+        /// How the lock was lost.
         reason: String,
     },
 }
@@ -198,10 +197,10 @@ fn describe(code: &ErrorCode, message: &Option<String>) -> String {
     }
 }
 
-/// What every call of this crate gives back.
+/// The result type of this crate.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// An API as Kafka calls it.
+/// Returns Kafka's name for an API key.
 pub(crate) fn named(api: &i16) -> String {
     match ApiKey::try_from(*api) {
         Ok(known) => format!("{known:?}"),
@@ -210,7 +209,7 @@ pub(crate) fn named(api: &i16) -> String {
 }
 
 impl Error {
-    /// The broker's code, if a broker refused.
+    /// Returns the broker's error code, if there is one.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             Error::Broker { code, .. }
@@ -220,7 +219,7 @@ impl Error {
         }
     }
 
-    /// Whether the same call may succeed later without anyone doing something.
+    /// Whether the error is retriable: the same call may succeed later without intervention.
     pub fn is_transient(&self) -> bool {
         match self {
             Error::NoBroker { .. } | Error::Connection { .. } | Error::NoLeader { .. } => true,
@@ -229,12 +228,12 @@ impl Error {
         }
     }
 
-    /// The reason of an [`Error::Connection`] whose broker was too slow.
+    /// The reason text of an [`Error::Connection`] for a timed-out request.
     pub(crate) fn no_answer_within(limit: Duration) -> String {
         format!("{NO_ANSWER} within {} ms", limit.as_millis())
     }
 
-    /// Says no more than that nobody answered in time.
+    /// Whether the error is a plain timeout, with no further cause.
     pub(crate) fn is_silence(&self) -> bool {
         match self {
             Error::Connection { reason, .. } => reason.starts_with(NO_ANSWER),
@@ -245,7 +244,7 @@ impl Error {
         }
     }
 
-    /// The topic is not there, or the broker asked has not heard of it yet.
+    /// Whether the topic does not exist or has not reached the responding broker yet.
     pub(crate) fn is_unknown_topic(&self) -> bool {
         match self {
             Error::UnknownTopic { .. } => true,
@@ -254,7 +253,7 @@ impl Error {
         }
     }
 
-    /// Whether a fresher view of the cluster may help.
+    /// Whether a metadata refresh may help.
     pub(crate) fn wants_metadata(&self) -> bool {
         self.is_transient() || matches!(self, Error::UnknownTopic { .. })
     }

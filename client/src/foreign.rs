@@ -1,19 +1,19 @@
-//! Listeners that are none of Kafka's, told by the first bytes that they send: who mixes up the
-//! ports of a broker should hear of that, and not of an answer of a billion bytes.
+//! Recognizes non-Kafka listeners by their first bytes, so that connecting to the wrong port
+//! reports the protocol instead of an absurd response size.
 
-/// Who answers with these bytes where a Kafka broker says the length of its answer.
+/// Identifies the server that sent these bytes in place of a Kafka response length.
 pub(crate) fn speaker(start: [u8; 4]) -> Option<&'static str> {
     match &start {
         b"HTTP" => Some("an HTTP server"),
         b"SSH-" => Some("an SSH server"),
         b"INFO" => Some("a NATS server"),
-        // An alert, which says that what it got was no TLS.
-        [0x15, 3, _, _] => Some("one that speaks TLS, which this client is not set to"),
+        // A TLS alert, sent in response to plaintext.
+        [0x15, 3, _, _] => Some("one that speaks TLS, which this client is not configured for"),
         _ => None,
     }
 }
 
-/// What a connection fails with whose other end is `speaker`.
+/// The error text for a connection to the given kind of server.
 pub(crate) fn reason(speaker: &str) -> String {
     format!("that is no Kafka listener but {speaker}")
 }

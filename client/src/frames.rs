@@ -1,5 +1,5 @@
-//! Frames of one connection: a task writes what is queued, and another gives what arrives to those who
-//! wait for it.
+//! The frame I/O of a connection. One task writes queued requests; another passes responses to the
+//! waiting callers.
 
 use crate::foreign;
 use bytes::{Buf, Bytes, BytesMut};
@@ -11,33 +11,34 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
-/// Why a connection ended that nobody here did.
+/// The close reason when the broker closes the connection.
 pub(crate) const CLOSED: &str = "the broker closed it";
-/// Bytes of frames that a connection keeps for later ones. New memory for each costs more than the
-/// copy into it.
+/// The total capacity of the frame buffers that a connection keeps for reuse. Allocating a buffer
+/// costs more than copying a request into it.
 const SPARE_BYTES_MAX: usize = 2 << 20;
 
 #[derive(Debug)]
 pub(crate) struct Frame {
     pub(crate) bytes: BytesMut,
-    /// Told when the frame is written, for requests that get no answer.
+    /// Notified once the frame is written; used for requests without a response.
     pub(crate) written: Option<oneshot::Sender<()>>,
 }
 
 #[derive(Debug)]
 pub(crate) enum Outgoing {
     Frame(Frame),
-    /// Only these are written until there are no more to come.
+    /// An exclusive sequence: only these frames are written until the channel closes.
     Turn(mpsc::UnboundedReceiver<Frame>),
 }
 
-/// Requests whose answers are awaited.
+/// The state shared by a connection's handles and I/O tasks, including the requests that await
+/// responses.
 #[derive(Debug, Default)]
 pub(crate) struct Waiting {
     pub(crate) state: Mutex<WaitingState>,
-    /// Nothing is written before this: the broker has asked for a pause.
+    /// The end of the broker's throttle time. Nothing is written before it.
     pub(crate) quiet_until: Mutex<Option<Instant>>,
-    /// Empty frames, [`SPARE_BYTES_MAX`] together.
+    /// Reusable frame buffers, up to [`SPARE_BYTES_MAX`] in total.
     spare: Mutex<Vec<BytesMut>>,
 }
 
@@ -45,7 +46,7 @@ pub(crate) struct Waiting {
 pub(crate) struct WaitingState {
     next_correlation_id: i32,
     pub(crate) replies: HashMap<i32, oneshot::Sender<Bytes>>,
-    /// Why the connection ended, once it did.
+    /// The close reason, once the connection is closed.
     pub(crate) closed: Option<String>,
 }
 
@@ -57,7 +58,7 @@ impl Waiting {
         id
     }
 
-    /// Heeds the pause that an answer asks for.
+    /// Delays further writes by a response's throttle time.
     pub(crate) fn be_quiet(&self, pause: Duration) {
         if !pause.is_zero() {
             let mut until = self.quiet_until.lock();
@@ -65,14 +66,14 @@ impl Waiting {
         }
     }
 
-    /// An empty frame with room for so many bytes.
+    /// Returns an empty frame buffer with at least this capacity.
     pub(crate) fn frame(&self, bytes: usize) -> BytesMut {
         let mut frame = self.spare.lock().pop().unwrap_or_default();
         frame.reserve(bytes);
         frame
     }
 
-    /// Takes back a frame that is written.
+    /// Returns a written frame's buffer to the pool.
     fn give_back(&self, mut frame: BytesMut) {
         frame.clear();
         let mut spare = self.spare.lock();
@@ -88,7 +89,7 @@ impl Waiting {
             state.closed.get_or_insert(reason);
             std::mem::take(&mut state.replies)
         };
-        // A dropped sender is how a waiting request learns of it.
+        // Dropping the senders wakes the waiting requests.
         drop(replies);
     }
 }
@@ -157,7 +158,7 @@ pub(crate) async fn read_frames(
                 match reply {
                     // The caller may have stopped waiting.
                     Some(reply) => drop(reply.send(frame)),
-                    None => break format!("an answer to request {id}, which was not sent"),
+                    None => break format!("received a response with unknown correlation ID {id}"),
                 }
             }
             Err(e) if e.kind() == std::io::ErrorKind::UnexpectedEof => {
@@ -169,7 +170,7 @@ pub(crate) async fn read_frames(
     waiting.close(reason);
 }
 
-/// Reads one frame without its length. At least the correlation id is in it.
+/// Reads one frame and strips its length prefix. The frame contains at least the correlation ID.
 async fn read_frame(
     reader: &mut (impl AsyncRead + Unpin),
     bytes_max: usize,
@@ -181,11 +182,13 @@ async fn read_frame(
         .ok_or_else(|| {
             let reason = match foreign::speaker(start.to_be_bytes()) {
                 Some(speaker) => foreign::reason(speaker),
-                None => format!("an answer of {start} bytes; between 4 and {bytes_max} are taken"),
+                None => format!(
+                    "invalid response size of {start} bytes; expected between 4 and {bytes_max}"
+                ),
             };
             std::io::Error::new(std::io::ErrorKind::InvalidData, reason)
         })?;
-    // Memory is taken as bytes arrive, not for what a length claims.
+    // Allocate as bytes arrive instead of trusting the length.
     let mut frame = BytesMut::with_capacity(length.min(1 << 20));
     let mut limited = reader.take(length as u64);
     while frame.len() < length {

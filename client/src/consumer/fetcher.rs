@@ -1,11 +1,11 @@
-//! Fetches from the leaders of partitions, ahead of who reads them.
+//! Prefetches records from partition leaders.
 //!
-//! One fetch a leader is on its way while earlier answers are being read; all together they stay
-//! within `prefetch_bytes_max`. Partitions come and go one by one, so each has an id that no other
-//! partition gets later: an answer for one that went is recognised and dropped.
+//! At most one fetch per leader is in flight while earlier responses are consumed, and together
+//! they stay within `prefetch_bytes_max`. Each assigned partition gets an ID that is never reused,
+//! so a response for a partition that has since been removed is recognized and dropped.
 //!
-//! A partition that cannot be read holds up no other: it is left alone until the cluster was looked
-//! at anew, and `trouble` decides when the caller is told.
+//! A failing partition does not block the others. It is skipped until the next metadata refresh,
+//! and `fetch_errors` decides when to report the failure.
 
 use super::fetch::{self, Answer, FetchDone, Target};
 use super::trouble::{Failing, Trouble};
@@ -23,9 +23,9 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use tokio::time::{Instant, sleep_until};
 use uuid::Uuid;
 
-/// Decompressed bytes after which what is read is handed out.
+/// Decoded records are returned once they reach this size.
 const YIELD_BYTES: usize = 8 << 20;
-/// Compressed bytes from which on decompression leaves the async workers.
+/// Compressed data of at least this size is decompressed on a blocking thread.
 const READ_INLINE_BYTES_MAX: usize = 16 << 10;
 
 #[derive(Debug)]
@@ -36,34 +36,34 @@ pub(super) struct Fetcher {
     ids: HashMap<TopicPartition, u64>,
     next_id: u64,
     events: FuturesUnordered<BoxFuture<'static, Event>>,
-    /// Brokers with a fetch on its way.
+    /// The brokers with a fetch in flight.
     busy: HashMap<i32, OnItsWay>,
     ready: VecDeque<Ready>,
     ready_bytes: usize,
-    /// What the answers on their way may have at most.
+    /// The sum of the maximum response sizes of the fetches in flight.
     reserved_bytes: usize,
-    /// Between looks at the cluster.
+    /// The backoff between metadata refreshes.
     backoff: Backoff,
-    /// When to look at the cluster anew.
+    /// When to refresh the metadata next.
     refresh_at: Option<Instant>,
     refreshing: bool,
-    /// Set while nothing at all can be read.
+    /// Set while no partition can be read.
     failing: Option<Failing>,
-    /// Where the next round over the partitions starts, so that none starves.
+    /// The partition ID at which the next round starts. It rotates so that no partition starves.
     turn: u64,
 }
 
 #[derive(Debug)]
 struct OnItsWay {
-    /// When to ask whether the broker still leads what is fetched from it.
+    /// When to check whether the broker still leads the fetched partitions.
     overdue_at: Instant,
     late: bool,
 }
 
-/// Something the fetcher waits for has come.
+/// The completion of a background operation.
 enum Event {
     Fetched(FetchDone),
-    /// Offsets to start from: the partition's id, the number of the look-up, and what came of it.
+    /// Resolved start offsets: the partition ID, the lookup ID and the result.
     Found(Vec<(u64, u64, Result<i64>)>),
     Refreshed(Result<()>),
 }
@@ -71,26 +71,26 @@ enum Event {
 #[derive(Debug)]
 pub(super) struct Partition {
     pub place: TopicPartition,
-    /// From where to fetch next. None until `start` is looked up.
+    /// The next fetch offset; `None` until `start` is resolved.
     fetch_from: Option<i64>,
     start: StartPosition,
-    /// The number of the look-up of `start` that is on its way.
+    /// The ID of the in-flight lookup of `start`.
     asked: Option<u64>,
-    /// Why it cannot be read just now.
+    /// Set while fetches of this partition fail.
     trouble: Option<Trouble>,
     pub paused: bool,
     end_told: bool,
-    /// The end as the leader last said it.
+    /// The end offset as last reported by the leader.
     pub end: Option<i64>,
-    /// From where to hand out next. None until `start` is looked up.
+    /// The offset of the next record to return; `None` until `start` is resolved.
     pub position: Option<i64>,
-    /// What is handed out and dealt with: may be committed without asking.
+    /// The offset after the last processed record, which auto-commit may commit.
     pub settled: Option<i64>,
-    /// As last committed by this consumer, or found when it began.
+    /// The offset last committed by this consumer, or the committed offset found at assignment.
     pub committed: Option<i64>,
 }
 
-/// An answer waiting to be read.
+/// A response that has not been decoded yet.
 #[derive(Debug)]
 struct Ready {
     id: u64,
@@ -123,7 +123,7 @@ impl Fetcher {
         }
     }
 
-    /// Reads this partition too, from `start` on.
+    /// Adds a partition, to be read from `start`.
     pub(super) fn add(&mut self, place: TopicPartition, start: StartPosition) {
         self.remove(&place);
         let id = self.next_id;
@@ -177,8 +177,8 @@ impl Fetcher {
         self.partitions.get_mut(self.ids.get(place)?)
     }
 
-    /// Hands out nothing of the partition until it is resumed. What is fetched of it already is
-    /// fetched again then, so that it takes no room meanwhile.
+    /// Stops returning the partition's records until it is resumed. Its prefetched data is
+    /// discarded to free the buffer, and fetched again later.
     pub(super) fn pause(&mut self, place: &TopicPartition) {
         let Some(&id) = self.ids.get(place) else {
             return;
@@ -189,7 +189,7 @@ impl Fetcher {
         }
     }
 
-    /// Goes on from `start`; False when the partition is not read.
+    /// Moves the partition to `start`. Returns `false` if it is not assigned.
     pub(super) fn seek(&mut self, place: &TopicPartition, start: StartPosition) -> bool {
         let Some(&id) = self.ids.get(place) else {
             return false;
@@ -202,8 +202,7 @@ impl Fetcher {
         true
     }
 
-    /// Waits for the next records, or for the end of a partition. Dropping the future loses
-    /// nothing.
+    /// Waits for the next records or for the end of a partition. Cancel safe.
     pub(super) async fn next(&mut self) -> Result<(u64, Fetched)> {
         loop {
             self.look_after_overdue();
@@ -253,8 +252,9 @@ impl Fetcher {
         Instant::now() + self.config.wait_max + patience
     }
 
-    /// A leader that hangs keeps its connection open. Its partitions may be led by another broker
-    /// meanwhile: once the view says so, they are fetched there, whatever comes of the old fetch.
+    /// Schedules a metadata refresh when a fetch is overdue. A hung leader keeps its connection
+    /// open while its partitions may move; once the metadata shows a new leader, they are fetched
+    /// from it regardless of the old fetch.
     fn look_after_overdue(&mut self) {
         let now = Instant::now();
         let next = self.overdue_at();
@@ -282,11 +282,10 @@ impl Fetcher {
         }));
     }
 
-    /// Notes why a partition cannot be read just now, and leaves it alone until the cluster was
-    /// looked at anew.
+    /// Records a partition's fetch error and skips the partition until the next metadata refresh.
     ///
     /// # Errors
-    /// When that does not pass by itself, or has lasted so long that the caller should know.
+    /// Fails if the error is not retriable or has lasted long enough to be reported.
     fn failed(&mut self, id: u64, error: Error) -> Result<()> {
         let Some(partition) = self.partitions.get_mut(&id) else {
             return Ok(());
@@ -296,7 +295,7 @@ impl Fetcher {
         }
         tracing::debug!("consumer: {}: {error}", partition.place);
         let trouble = partition.trouble.get_or_insert_with(|| {
-            // The pauses have grown by the troubles of others.
+            // Failures of other partitions may have increased the backoff.
             self.backoff.reset();
             Trouble::new()
         });
@@ -308,13 +307,13 @@ impl Fetcher {
         self.nothing_read(&error)
     }
 
-    /// Notes that something cannot be read while nothing else was.
+    /// Records a failure that occurred while no partition was making progress.
     ///
     /// # Errors
-    /// When that has lasted for the call timeout.
+    /// Fails once this has lasted for the call timeout.
     fn nothing_read(&mut self, error: &Error) -> Result<()> {
         let failing = self.failing.get_or_insert_with(Failing::new);
-        // What is on its way may be the answer of a leader that is well.
+        // A fetch in flight may still return data from a healthy leader.
         if self.busy.values().any(|way| !way.late) {
             return Ok(());
         }
@@ -325,8 +324,8 @@ impl Fetcher {
         told
     }
 
-    /// Starts a fetch at every leader that has none on its way, as far as there is room, and asks
-    /// leaders where partitions start.
+    /// Starts a fetch from every leader that has none in flight, as far as the prefetch buffer
+    /// allows, and starts lookups of unresolved start offsets.
     fn launch(&mut self) -> Result<()> {
         for partition in self.partitions.values_mut() {
             if let (None, StartPosition::Offset(offset)) = (partition.position, partition.start) {
@@ -404,7 +403,7 @@ impl Fetcher {
         }
     }
 
-    /// Asks a leader where these partitions start.
+    /// Looks up the start offsets of these partitions on their leader.
     fn look_up_positions(&mut self, leader: i32, ids: Vec<u64>) {
         let number = self.next_id;
         self.next_id += 1;
@@ -451,7 +450,7 @@ impl Fetcher {
         self.config.prefetch_bytes_max.saturating_sub(taken)
     }
 
-    /// Puts an answer where it is read from, and moves the positions on.
+    /// Queues the responses of a completed fetch and advances the fetch offsets.
     fn take(&mut self, done: FetchDone) -> Result<()> {
         self.busy.remove(&done.broker);
         self.reserved_bytes -= done.reserved_bytes;
@@ -513,8 +512,8 @@ impl Fetcher {
         }
     }
 
-    /// Reads some of the oldest answer. It is let go only once read, so that a dropped future loses
-    /// nothing.
+    /// Decodes part of the oldest response. The response is dequeued only after decoding, for
+    /// cancel safety.
     async fn read_ready(&mut self) -> Result<Option<(u64, Fetched)>> {
         let Some(ready) = self.ready.front() else {
             return Ok(None);
@@ -572,7 +571,7 @@ impl Fetcher {
         Ok(Some((id, fetched)))
     }
 
-    /// Forgets what is fetched of a partition and not handed out, so that it is fetched again.
+    /// Discards a partition's prefetched data so that it is fetched again.
     fn fetch_again(&mut self, id: u64) {
         if let Some(partition) = self.partitions.get_mut(&id) {
             partition.fetch_from = partition.position;
@@ -604,8 +603,8 @@ impl Partition {
 
 type Read = std::result::Result<(Vec<ConsumerRecord>, usize), DamagedBatch>;
 
-/// The records of the first batches, and how many batches those are. What is before a damaged one
-/// is read first.
+/// Decodes the first batches and returns their records and the batch count. Records before a
+/// corrupt batch are returned first.
 fn read_some(
     batches: &VecDeque<FetchedBatch>,
     place: &TopicPartition,

@@ -1,19 +1,19 @@
-//! What a caller is told of rebalances.
+//! The rebalance listener.
 
 use super::Committer;
 use crate::topic_partition::TopicPartition;
 use futures_util::future::BoxFuture;
 use std::fmt;
 
-/// Told of partitions that come and go, from within [`Consumer::next`](crate::Consumer::next).
+/// Receives assignment changes. Called from within [`Consumer::next`](crate::Consumer::next).
 pub trait RebalanceHook: Send {
-    /// These are read from now on.
+    /// Called when these partitions have been assigned.
     fn assigned(&mut self, partitions: &[TopicPartition]) {
         let _ = partitions;
     }
 
-    /// These are given back when the future is done: the last time to commit offsets of them.
-    /// Automatic commits have been made before.
+    /// Called before these partitions are revoked, after any auto-commit. This is the last chance
+    /// to commit their offsets; they are released when the future completes.
     fn revoked<'a>(
         &'a mut self,
         partitions: &'a [TopicPartition],
@@ -23,8 +23,8 @@ pub trait RebalanceHook: Send {
         Box::pin(async {})
     }
 
-    /// These belong to others already: offsets of them can no longer be committed, and their
-    /// records may have been read by others.
+    /// Called when these partitions already belong to other members. Their offsets can no longer be
+    /// committed, and other members may have read their records.
     fn lost(&mut self, partitions: &[TopicPartition]) {
         let _ = partitions;
     }

@@ -1,5 +1,4 @@
-//! The consumer's part in a group: subscribing, dealing with what the group gives and takes,
-//! committing.
+//! The consumer's group operations: subscribing, applying assignment changes and committing.
 
 use super::fetcher::Fetcher;
 use super::{Committer, Consumer, GroupConfig, OffsetReset, RebalanceHook};
@@ -16,21 +15,21 @@ use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
-/// In a group, or only committing for one.
+/// The consumer's link to a group, either as a member or only for committing offsets.
 #[derive(Debug)]
 pub(super) struct Member {
     group: Group,
     auto_commit: Option<Duration>,
-    /// Says when it is time for an automatic commit.
+    /// The auto-commit timer.
     clock: Option<Clock>,
     committing: Option<Committing>,
-    /// None with partitions that the caller assigned.
+    /// `None` with manual assignment.
     membership: Option<Membership>,
-    /// Begun and not done, so that a dropped future loses nothing.
+    /// The assignment change being applied, stored here for cancel safety.
     change: Option<(ChangeKind, oneshot::Sender<()>)>,
 }
 
-/// An automatic commit on its way.
+/// An auto-commit in flight.
 #[derive(Debug)]
 struct Committing {
     offsets: BTreeMap<TopicPartition, i64>,
@@ -56,7 +55,7 @@ impl Member {
         }
     }
 
-    /// Whether the group says what is read.
+    /// Whether the group controls the assignment.
     pub(super) fn has_joined(&self) -> bool {
         self.membership.is_some()
     }
@@ -65,7 +64,7 @@ impl Member {
         self.membership.as_ref().map(Membership::polling)
     }
 
-    /// Waits until the group gives or takes something.
+    /// Waits for the next assignment change.
     pub(super) async fn next_change(&mut self) {
         match &mut self.membership {
             Some(membership) => {
@@ -76,7 +75,7 @@ impl Member {
         }
     }
 
-    /// Waits until it is time for an automatic commit.
+    /// Waits until an auto-commit is due.
     pub(super) async fn commit_due(clock: Option<Clock>) {
         match clock {
             Some(clock) => clock.rang.notified().await,
@@ -88,7 +87,7 @@ impl Member {
         self.clock.clone()
     }
 
-    /// Begins an automatic commit when it is time.
+    /// Starts an auto-commit if one is due.
     pub(super) fn commit_if_due(&mut self, fetcher: &mut Fetcher) {
         let due = self.clock.as_ref().is_some_and(Clock::take);
         if due {
@@ -101,27 +100,27 @@ impl Member {
             if !committing.task.is_finished() {
                 return;
             }
-            // A failed one is logged by its task; what it held goes with this one.
+            // A failed commit is logged by its task; the new commit supersedes it.
             self.committing = None;
         }
         let offsets = uncommitted(fetcher, |partition| partition.settled);
         if offsets.is_empty() {
             return;
         }
-        // Should it fail, the positions are greater next time, or it is made when they are revoked.
+        // If the commit fails, a later position is committed next time, or on revocation.
         note_committed(fetcher, &offsets);
         let (group, sent) = (self.group.clone(), offsets.clone());
         let task = tokio::spawn(async move {
             let done = group.commit(&sent).await;
             if let Err(error) = &done {
-                tracing::warn!("automatic commit: {error}");
+                tracing::warn!("auto-commit failed: {error}");
             }
             done
         });
         self.committing = Some(Committing { offsets, task });
     }
 
-    /// Waits for an automatic commit that is on its way.
+    /// Waits for the auto-commit in flight, if any.
     async fn finish_commit(&mut self, fetcher: &mut Fetcher) {
         if let Some(committing) = &mut self.committing {
             let done = (&mut committing.task).await;
@@ -137,7 +136,7 @@ impl Member {
     }
 }
 
-/// Tells from time to time, at the price of a look at a flag; ends with its last handle.
+/// A periodic timer that is polled by reading a flag. It stops when its last handle is dropped.
 #[derive(Debug, Clone)]
 pub(super) struct Clock {
     due: Arc<AtomicBool>,
@@ -198,12 +197,12 @@ fn note_committed(fetcher: &mut Fetcher, offsets: &BTreeMap<TopicPartition, i64>
 }
 
 impl Consumer {
-    /// Becomes a member of [`ConsumerConfig::group`](crate::ConsumerConfig::group) that reads these
-    /// topics; [`Consumer::next`] hands out records of the partitions that the group gives to it.
-    /// Topics that do not exist yet are read once they do.
+    /// Joins [`ConsumerConfig::group`](crate::ConsumerConfig::group) with a subscription to these
+    /// topics. [`Consumer::next`] then returns records of the partitions that the group assigns.
+    /// Topics that do not exist yet are read once they are created.
     ///
     /// # Errors
-    /// [`Error::Config`] without a group or a topic.
+    /// [`Error::Config`] if no group is configured or `topics` is empty.
     pub async fn subscribe<T: Into<String>>(
         &mut self,
         topics: impl IntoIterator<Item = T>,
@@ -213,7 +212,7 @@ impl Consumer {
         if topics.is_empty() {
             return Err(Error::Config {
                 setting: "subscribe",
-                reason: "names no topic".to_owned(),
+                reason: "requires at least one topic".to_owned(),
             });
         }
         self.unsubscribe().await?;
@@ -225,7 +224,7 @@ impl Consumer {
         Ok(())
     }
 
-    /// Tells `hook` of the partitions that come and go.
+    /// Sets the hook that is notified of assignment changes.
     pub fn set_rebalance_hook(&mut self, hook: impl RebalanceHook + 'static) {
         self.hook.0 = Some(Box::new(hook));
     }
@@ -237,7 +236,7 @@ impl Consumer {
         })
     }
 
-    /// The group to commit for, without a membership if there is none.
+    /// Returns the link to the group, creating a commit-only one if necessary.
     fn member_mut(&mut self) -> Result<&mut Member> {
         if self.member.is_none() {
             let config = self.group_config()?.clone();
@@ -247,16 +246,16 @@ impl Consumer {
         self.member.as_mut().ok_or(Error::Closed)
     }
 
-    /// Commits from anywhere for this consumer's group.
+    /// Returns a handle that commits for this consumer's group from any task.
     ///
     /// # Errors
-    /// [`Error::Config`] when [`ConsumerConfig::group`](crate::ConsumerConfig::group) is not set.
+    /// [`Error::Config`] if [`ConsumerConfig::group`](crate::ConsumerConfig::group) is not set.
     pub fn committer(&mut self) -> Result<Committer> {
         let group = self.member_mut()?.group.clone();
         Ok(Committer { group })
     }
 
-    /// Commits everything handed out so far, the last records included.
+    /// Commits all records returned so far, including the latest ones.
     ///
     /// # Errors
     /// As [`Committer::commit`]; [`Error::Config`] without a group.
@@ -273,7 +272,7 @@ impl Consumer {
         Ok(())
     }
 
-    /// What the group has committed for these partitions; those without a commit are left out.
+    /// Returns the group's committed offsets for these partitions, omitting partitions without one.
     ///
     /// # Errors
     /// As [`Committer::committed`]; [`Error::Config`] without a group.
@@ -285,9 +284,9 @@ impl Consumer {
         self.committer()?.committed(partitions).await
     }
 
-    /// Goes back to what the group has committed, as after a transaction that was aborted: what was
-    /// handed out since then comes again. Partitions without a commit begin where
-    /// [`ConsumerConfig::offset_reset`](crate::ConsumerConfig::offset_reset) says.
+    /// Seeks to the group's committed offsets, for example after an aborted transaction, so that
+    /// uncommitted records are returned again. Partitions without a committed offset follow
+    /// [`ConsumerConfig::offset_reset`](crate::ConsumerConfig::offset_reset).
     ///
     /// # Errors
     /// As [`Committer::committed`]; [`Error::Config`] without a group.
@@ -323,11 +322,11 @@ impl Consumer {
         }
     }
 
-    /// Reads nothing more: commits what automatic commits have left, and leaves the group. A static
-    /// member keeps its place in it.
+    /// Stops consuming: commits the remaining offsets if auto-commit is enabled, and leaves the
+    /// group. A static member keeps its membership.
     ///
     /// # Errors
-    /// When the last offsets could not be committed; the group is left all the same.
+    /// Fails if the final commit fails. The consumer still leaves the group.
     #[boxed]
     pub async fn unsubscribe(&mut self) -> Result<()> {
         let automatic = self
@@ -346,16 +345,16 @@ impl Consumer {
             && let Some(membership) = member.membership
             && let Err(error) = membership.leave().await
         {
-            tracing::warn!("leaving the group: {error}");
+            tracing::warn!("cannot leave the group: {error}");
         }
         match committed {
-            // Others have the partitions already.
+            // The partitions already belong to other members.
             Err(Error::Rebalanced { .. }) => Ok(()),
             other => other,
         }
     }
 
-    /// [`Consumer::unsubscribe`] as the last thing.
+    /// Calls [`Consumer::unsubscribe`] and drops the consumer.
     ///
     /// # Errors
     /// As [`Consumer::unsubscribe`].
@@ -364,7 +363,7 @@ impl Consumer {
         self.unsubscribe().await
     }
 
-    /// Deals with what the group has given or taken.
+    /// Applies the pending assignment change, if any.
     pub(super) async fn finish_change(&mut self) -> Result<()> {
         let change = self.member.as_ref().and_then(|m| m.change.as_ref());
         let Some((kind, _)) = change else {
@@ -380,12 +379,12 @@ impl Consumer {
                 }
             }
             ChangeKind::Failed(error) => {
-                // Every later call says the same.
+                // The change stays pending, so every later call returns the same error.
                 return Err(error);
             }
         }
         if let Some((_, done)) = self.member.as_mut().and_then(|m| m.change.take()) {
-            // The task may be gone.
+            // The membership task may have ended.
             let _ = done.send(());
         }
         Ok(())
@@ -397,7 +396,7 @@ impl Consumer {
         let committed = group.committed(Some(&places)).await?;
         for place in &places {
             let start = self.start_of(&group, place, committed.get(place))?;
-            // Leaders of new topics may not be known yet.
+            // The leaders of new topics may not be cached yet.
             self.cluster.topic(&place.topic, false).await?;
             self.fetcher.add(place.clone(), start);
             if let Some(partition) = self.fetcher.get_mut(place) {
@@ -419,7 +418,9 @@ impl Consumer {
                 offsets.retain(|place, _| places.contains(place));
                 match member.group.commit(&offsets).await {
                     Ok(()) => note_committed(&mut self.fetcher, &offsets),
-                    Err(error) => tracing::warn!("commit before giving back: {error}"),
+                    Err(error) => {
+                        tracing::warn!("commit before partition revocation failed: {error}")
+                    }
                 }
             }
             if let Some(hook) = &mut self.hook.0 {

@@ -13,16 +13,16 @@ use kafka_protocol::messages::{
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
-/// Instead of an error code: the leader never answers a fetch.
+/// A pseudo error code: the leader never responds to a fetch.
 const HANGS: i16 = i16::MIN;
 
-/// A topic whose partitions all have these batches, if they can be read.
+/// A mock topic in which every readable partition has the same batches.
 #[derive(Debug, Clone)]
 struct Topic {
     leaders: Vec<Option<i32>>,
-    /// What the leaders answer instead of records.
+    /// The error code that each partition's leader returns instead of records.
     codes: Vec<i16>,
-    /// With their last offsets.
+    /// The batches, each with its last offset.
     batches: Vec<(i64, Bytes)>,
 }
 
@@ -90,7 +90,8 @@ impl Topic {
     }
 }
 
-/// A consumer of these partitions from their beginning; the topic can be changed meanwhile.
+/// Returns a consumer of these partitions from the earliest offset, and a handle for changing the
+/// topic.
 async fn consumer(topic: Topic, partitions: &[i32]) -> (Consumer, Arc<Mutex<Topic>>) {
     let topic = Arc::new(Mutex::new(topic));
     let shared = topic.clone();
@@ -116,7 +117,10 @@ async fn a_partition_without_a_leader_holds_up_no_other() {
     let fetched = consumer.next().await.unwrap();
     assert_eq!((fetched.partition, fetched.records.len()), (1, 1));
     let more = timeout(3 * CALL_TIMEOUT, consumer.next()).await;
-    assert!(more.is_err(), "neither records nor an error: {more:?}");
+    assert!(
+        more.is_err(),
+        "expected neither records nor an error: {more:?}"
+    );
     topic.lock().leaders[0] = Some(2);
     let fetched = consumer.next().await.unwrap();
     assert_eq!((fetched.partition, fetched.records.len()), (0, 1));
@@ -135,7 +139,7 @@ async fn when_no_partition_has_a_leader_the_caller_is_told_after_the_call_timeou
     }
 }
 
-/// How long partitions could not be read says nothing about those that are read instead of them.
+/// Failures of previously assigned partitions do not count against a new assignment.
 #[tokio::test(start_paused = true)]
 async fn the_time_without_any_answer_counts_from_the_assignment() {
     let (mut consumer, _topic) = consumer(Topic::new(&[None, None], &[0, 0]), &[0]).await;
@@ -159,7 +163,7 @@ async fn a_leader_that_hangs_does_not_hide_that_nothing_can_be_read() {
     assert!(error.to_string().contains("t-1 has no leader"), "{error}");
 }
 
-/// What is before it must not be skipped with it.
+/// Records before a corrupt batch must not be skipped with it.
 #[tokio::test(start_paused = true)]
 async fn records_before_a_damaged_batch_are_handed_out_first() {
     let at = |offset: u8, value: &'static str| {
@@ -172,7 +176,7 @@ async fn records_before_a_damaged_batch_are_handed_out_first() {
         batch[position] ^= 3;
         (offset, Bytes::from(batch))
     };
-    // One has not as many records as it says, another has a wrong checksum.
+    // One batch has a wrong record count, another a wrong checksum.
     let (_, miscounted) = changed(at(1, "b"), HEADER_BYTES - 1);
     let miscounted = remark(&miscounted, ProducerMark::NONE);
     let damaged = changed(at(3, "d"), HEADER_BYTES);
@@ -200,7 +204,7 @@ async fn records_before_a_damaged_batch_are_handed_out_first() {
     assert_eq!(consumer.next_record().await.unwrap().offset, 4);
 }
 
-/// Its leader may answer so until an operator looks after the disk.
+/// A leader may return this error until an operator repairs the disk.
 #[tokio::test(start_paused = true)]
 async fn a_partition_that_is_refused_for_long_is_told_of_and_the_others_go_on() {
     let storage = ErrorCode::KAFKA_STORAGE_ERROR;

@@ -1,8 +1,8 @@
-//! What cannot be read just now, and when the caller is told of it.
+//! Tracks fetch failures and decides when to report them to the caller.
 //!
-//! A partition whose leader is away is left out while others are read, as Kafka's Java client does:
-//! it comes back by itself, and the log says so meanwhile. One whose leader is there and refuses
-//! may stay so until someone looks after it: that is an error, once each call timeout.
+//! As in Kafka's Java client, a partition with an unreachable leader is skipped while others are
+//! read: it recovers by itself, and a warning is logged meanwhile. A reachable leader that rejects
+//! fetches may need an operator, so that is returned as an error, once per call timeout.
 
 use crate::config::ClientConfig;
 use crate::error::{Error, Result};
@@ -10,11 +10,11 @@ use crate::topic_partition::TopicPartition;
 use crate::waits::Waits;
 use tokio::time::Instant;
 
-/// Of one partition, since its last answer.
+/// The failure state of a partition since its last successful response.
 #[derive(Debug)]
 pub(super) struct Trouble {
     since: Instant,
-    /// Not asked for again before the cluster was looked at anew.
+    /// Whether the partition is skipped until the next metadata refresh.
     pub waits: bool,
 }
 
@@ -30,10 +30,11 @@ impl Trouble {
         error.wants_metadata() || matches!(error, Error::UnknownPartition { .. })
     }
 
-    /// Notes another failure of the partition `place`, of which nothing is `unread` before.
+    /// Records another failure of the partition. `unread` means that it has no position yet.
     ///
     /// # Errors
-    /// When its leader has refused for the call timeout, or its topic is unknown for too long.
+    /// Fails if the leader has rejected fetches for the call timeout, or the topic has been unknown
+    /// for too long.
     pub(super) fn tell(
         &mut self,
         place: &TopicPartition,
@@ -57,7 +58,7 @@ impl Trouble {
         );
         if away {
             let seconds = waited.as_secs_f64();
-            tracing::warn!("{place} cannot be read for {seconds:.0} s: {error}");
+            tracing::warn!("{place} has been unreadable for {seconds:.0} s: {error}");
             return Ok(());
         }
         Err(Error::Timeout {
@@ -68,7 +69,7 @@ impl Trouble {
     }
 }
 
-/// Nothing at all is read, since the first failure.
+/// Tracks how long no partition has been readable.
 #[derive(Debug)]
 pub(super) struct Failing {
     since: Instant,
@@ -81,8 +82,10 @@ impl Failing {
         }
     }
 
+    /// Records another failure.
+    ///
     /// # Errors
-    /// When it has lasted for the call timeout.
+    /// Fails once no partition has been readable for the call timeout.
     pub(super) fn tell(&self, error: &Error, config: &ClientConfig) -> Result<()> {
         Waits::new(config).tell(self.since, error);
         let waited = self.since.elapsed();

@@ -1,10 +1,9 @@
-//! Consumer groups: who reads which partition, and how far a group has come.
+//! Consumer groups: membership, partition assignment and committed offsets.
 //!
-//! The rooms: `coordinator` finds the broker that keeps a group's (or transaction's) state and asks
-//! it; `offsets` commits and fetches offsets; `assign` decides who reads what, as pure functions;
-//! `subscription` is how members tell each other in the classic protocol; `classic` and `broker`
-//! are the tasks that keep a membership alive, one for each protocol; `membership` is what the
-//! consumer sees of them.
+//! `coordinator` finds and calls the coordinator of a group or transaction. `offsets` commits and
+//! fetches offsets. `assign` has the assignors, as pure functions, and `subscription` encodes the
+//! member metadata of the classic protocol. `classic` and `consumer` are the background tasks that
+//! maintain a membership under each protocol, and `membership` is their interface to the consumer.
 
 mod assign;
 mod broker;

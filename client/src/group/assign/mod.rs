@@ -1,5 +1,5 @@
-//! Who reads which partition, decided by the member that the coordinator chose as the leader: pure
-//! functions of the members and the topics they want.
+//! The partition assignors that the group leader runs: pure functions of the members and their
+//! subscriptions.
 
 mod range;
 mod round_robin;
@@ -9,24 +9,25 @@ use crate::topic_partition::TopicPartition;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// How partitions are spread over the members of a classic group. Each is compatible with that of
-/// Kafka's Java client under the same name.
+/// A partition assignor for classic groups. Each is compatible with the assignor of the same name
+/// in Kafka's Java client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Assignor {
-    /// Topic by topic, each member gets a run of partitions; the same numbers of several topics
-    /// come to the same member.
+    /// Gives each member a contiguous range of each topic, so that equal partition indexes of
+    /// several topics go to the same member.
     Range,
-    /// All partitions in order, dealt out like cards.
+    /// Assigns all partitions to the members in rotation.
     RoundRobin,
-    /// As even as can be, and then as little moved as can be.
+    /// Balances as evenly as possible, and then moves as few partitions as possible.
     Sticky,
-    /// As [`Assignor::Sticky`], but members keep reading through a rebalance what stays theirs.
+    /// Like [`Assignor::Sticky`], but members keep consuming the partitions that they retain during
+    /// a rebalance.
     CooperativeSticky,
 }
 
 impl Assignor {
-    /// All of them.
+    /// All assignors.
     pub const ALL: [Assignor; 4] = [
         Assignor::Range,
         Assignor::RoundRobin,
@@ -34,7 +35,7 @@ impl Assignor {
         Assignor::CooperativeSticky,
     ];
 
-    /// Its name in the protocol.
+    /// The assignor's name in the protocol.
     pub fn name(self) -> &'static str {
         match self {
             Assignor::Range => "range",
@@ -48,12 +49,12 @@ impl Assignor {
         Assignor::ALL.into_iter().find(|a| a.name() == name)
     }
 
-    /// Whether members may keep partitions while they join.
+    /// Whether members keep their partitions while rejoining.
     pub(super) fn is_cooperative(self) -> bool {
         self == Assignor::CooperativeSticky
     }
 
-    /// What each member gets, by member id; `topics` has the number of partitions of each topic.
+    /// Computes the assignment by member ID. `topics` maps each topic to its partition count.
     pub(super) fn assign(
         self,
         members: &[MemberView],
@@ -80,20 +81,21 @@ impl fmt::Display for Assignor {
 
 pub(super) type Assignment = BTreeMap<String, BTreeSet<TopicPartition>>;
 
-/// A member as the leader sees it.
+/// A member as the group leader sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct MemberView {
     pub member_id: String,
     pub instance_id: Option<String>,
     pub topics: BTreeSet<String>,
-    /// What it has, or had before it gave everything back.
+    /// The partitions that the member owns, or owned before an eager revocation.
     pub owned: BTreeSet<TopicPartition>,
-    /// The generation in which it had that; -1 when it does not know.
+    /// The generation in which the member owned them, or -1 if unknown.
     pub generation: i32,
 }
 
 impl MemberView {
-    /// Static members come first, by the name that stays theirs through restarts.
+    /// The sort key. Static members come first, ordered by instance ID, which is stable across
+    /// restarts.
     fn rank(&self) -> (bool, &str) {
         match &self.instance_id {
             Some(id) => (false, id),

@@ -1,4 +1,4 @@
-//! Runs of partitions, topic by topic (Kafka's `RangeAssignor` without racks).
+//! Assigns contiguous partition ranges per topic (Kafka's `RangeAssignor` without rack awareness).
 
 use super::{Assignment, MemberView, nothing_for, ranked};
 use crate::topic_partition::TopicPartition;

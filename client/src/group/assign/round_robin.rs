@@ -1,4 +1,4 @@
-//! Partitions dealt out like cards (Kafka's `RoundRobinAssignor`).
+//! Assigns partitions in rotation (Kafka's `RoundRobinAssignor`).
 
 use super::{Assignment, MemberView, nothing_for, ranked};
 use crate::topic_partition::TopicPartition;
@@ -15,7 +15,7 @@ pub(super) fn assign(members: &[MemberView], topics: &BTreeMap<String, i32>) -> 
         }
         let name: Arc<str> = topic.as_str().into();
         for partition in 0..partitions {
-            // Some member wants it, so this ends.
+            // Terminates because at least one member subscribes to the topic.
             while !ranked[turn % ranked.len()].topics.contains(topic) {
                 turn += 1;
             }

@@ -1,10 +1,10 @@
-//! As even as can be, then as little moved as can be.
+//! The sticky assignor: maximizes balance first, and minimizes movement second.
 //!
-//! What members had stays with them where they still want it. What nobody has goes to the member
-//! that has the least of those that want the topic. Then partitions are passed on along chains of
-//! members, from one that has at least two more than the last: when there is no such chain, no
-//! assignment is more even (the augmenting paths of optimal semi-matchings). Where all members want
-//! the same topics, chains have one link.
+//! Members keep the partitions that they own and still subscribe to. Each unowned partition goes to
+//! the least loaded subscriber of its topic. Partitions are then shifted along chains of members
+//! whose first has at least two partitions more than the last. When no such chain exists, the
+//! balance is optimal (these are the augmenting paths of optimal semi-matchings). If all members
+//! have the same subscription, every chain has one link.
 
 use super::{Assignment, MemberView, nothing_for, ranked};
 use crate::topic_partition::TopicPartition;
@@ -26,11 +26,11 @@ pub(super) fn assign(members: &[MemberView], topics: &BTreeMap<String, i32>) -> 
     assignment
 }
 
-/// Takes out what another member still has: that one gives it back first, and the rebalance after
-/// that hands it on (KIP-429).
+/// Withholds partitions that another member still owns. That member revokes them first, and the
+/// next rebalance assigns them (KIP-429).
 pub(super) fn hold_back(assignment: &mut Assignment, members: &[MemberView]) {
     let newest = members.iter().map(|m| m.generation).max().unwrap_or(-1);
-    // Who missed a generation has lost its partitions.
+    // A member that missed a generation has lost its partitions.
     let current = members.iter().filter(|m| m.generation == newest);
     let mut owner: BTreeMap<&TopicPartition, &str> = BTreeMap::new();
     for member in current {
@@ -43,10 +43,10 @@ pub(super) fn hold_back(assignment: &mut Assignment, members: &[MemberView]) {
 
 struct State<'a> {
     members: Vec<&'a MemberView>,
-    /// Of each member, by topic.
+    /// Each member's partitions, by topic.
     owned: Vec<BTreeMap<Arc<str>, BTreeSet<TopicPartition>>>,
     loads: Vec<usize>,
-    /// Who wants each topic.
+    /// The subscribers of each topic.
     wanting: BTreeMap<Arc<str>, Vec<usize>>,
 }
 
@@ -72,8 +72,8 @@ impl<'a> State<'a> {
         topic.insert(place);
     }
 
-    /// Of two that say they have a partition, the one of the newer generation is right; of two in
-    /// the same generation neither is believed.
+    /// Lets members keep their partitions. If two members claim a partition, the newer generation
+    /// wins; within the same generation, neither keeps it.
     fn keep_what_they_have(&mut self, topics: &BTreeMap<String, i32>) {
         let mut claims: BTreeMap<&TopicPartition, (i32, Option<usize>)> = BTreeMap::new();
         for (at, member) in self.members.iter().enumerate() {
@@ -117,8 +117,8 @@ impl<'a> State<'a> {
         }
     }
 
-    /// Moves one partition along each link of a chain that makes the assignment more even. False
-    /// when there is none.
+    /// Moves one partition along each link of a chain that improves the balance. Returns `false` if
+    /// there is no such chain.
     fn pass_on(&mut self) -> bool {
         let mut fullest: Vec<usize> = (0..self.members.len()).collect();
         fullest.sort_by_key(|&at| std::cmp::Reverse(self.loads[at]));
@@ -137,8 +137,8 @@ impl<'a> State<'a> {
         false
     }
 
-    /// The members along which a partition can be passed on from `from` to one that has at least
-    /// two less, by the shortest way.
+    /// Finds the shortest chain of members from `from` to a member with at least two partitions
+    /// fewer.
     fn chain(&self, from: usize) -> Option<Vec<usize>> {
         let mut before: Vec<Option<usize>> = vec![None; self.members.len()];
         let mut queue = VecDeque::from([from]);
@@ -177,7 +177,7 @@ impl<'a> State<'a> {
             let wanted = owned.filter(|(topic, _)| topics.contains(&***topic));
             wanted.flat_map(|(_, places)| places)
         };
-        // One that its new owner had before moves the least.
+        // Prefer a partition that the new owner previously owned, to minimize movement.
         let place = movable()
             .find(|p| had.contains(p))
             .or_else(|| movable().last());
