@@ -1,4 +1,4 @@
-//! The cluster as a broker described it: brokers, topics, and who leads what.
+//! Cluster metadata: brokers, topics and partition leaders.
 
 use crate::error::ErrorCode;
 use kafka_protocol::messages::metadata_response::{
@@ -9,16 +9,16 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// One broker and where it listens.
+/// A broker and its address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BrokerInfo {
-    /// The broker's id, 0 or more.
+    /// The broker ID, 0 or greater.
     pub id: i32,
-    /// A name or address that clients reach it by (`advertised.listeners`).
+    /// The advertised host name or IP address (`advertised.listeners`).
     pub host: String,
-    /// TCP port of that host.
+    /// The advertised TCP port.
     pub port: u16,
-    /// Where it stands (`broker.rack`), if it says so.
+    /// The broker's rack (`broker.rack`), if set.
     pub rack: Option<String>,
 }
 
@@ -38,33 +38,34 @@ impl BrokerInfo {
 pub struct TopicInfo {
     /// The topic's name.
     pub name: String,
-    /// All zero when the broker is too old to have topic ids.
+    /// The topic ID; all zeros if the broker is too old to support topic IDs.
     pub id: [u8; 16],
-    /// Made by the cluster for itself, such as `__consumer_offsets`.
+    /// Whether the topic is internal, such as `__consumer_offsets`.
     pub internal: bool,
-    /// All partitions, by index; never empty for a topic that exists.
+    /// All partitions, sorted by index. Never empty for an existing topic.
     pub partitions: Vec<PartitionInfo>,
 }
 
-/// One partition. Replicas are broker ids.
+/// A partition and its replicas, which are identified by broker ID.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionInfo {
-    /// From 0 on, below the number of partitions.
+    /// The zero-based partition index.
     pub index: i32,
-    /// None while there is none, such as during an election.
+    /// The leader, or `None` if there is none, for example during an election.
     pub leader: Option<i32>,
-    /// Grows with every election of the partition; -1 when the broker is too old to say.
+    /// The leader epoch, which increases with every election; -1 if the broker is too old to report
+    /// it.
     pub leader_epoch: i32,
-    /// All brokers that have a replica, the preferred leader first.
+    /// All replicas, preferred leader first.
     pub replicas: Vec<i32>,
-    /// Those of `replicas` that have everything that is acknowledged.
+    /// The in-sync replicas, which have every acknowledged record.
     pub in_sync: Vec<i32>,
-    /// Those of `replicas` whose broker or disk is away.
+    /// The replicas whose broker or disk is offline.
     pub offline: Vec<i32>,
 }
 
 impl TopicInfo {
-    /// The partition of this index; None when the topic has none.
+    /// Returns the partition with this index, if it exists.
     pub fn partition(&self, index: i32) -> Option<&PartitionInfo> {
         let at = self.partitions.binary_search_by_key(&index, |p| p.index);
         at.ok().map(|at| &self.partitions[at])
@@ -74,7 +75,8 @@ impl TopicInfo {
         uuid::Uuid::from_bytes(self.id)
     }
 
-    /// A broker that was away may tell of leaders that have been followed by others.
+    /// Keeps cached partitions that have a higher leader epoch, since a broker that was offline may
+    /// report stale leaders.
     fn keep_newer_leaders(&mut self, known: &TopicInfo) {
         if self.id != known.id {
             return;
@@ -112,7 +114,7 @@ fn decode_partition(partition: MetadataResponsePartition) -> PartitionInfo {
     }
 }
 
-/// What is known of the cluster; replaced as a whole, never changed.
+/// An immutable snapshot of the cluster metadata.
 #[derive(Debug, Clone)]
 pub(crate) struct Metadata {
     pub brokers: BTreeMap<i32, BrokerInfo>,
@@ -131,8 +133,8 @@ impl Metadata {
         }
     }
 
-    /// This view with an answer merged into it. Topics that the answer leaves out are kept when it
-    /// was asked for some topics only.
+    /// Returns a new snapshot with the response merged in, and the per-topic errors. Topics missing
+    /// from the response are kept unless all topics were requested.
     pub(crate) fn merge(
         &self,
         response: MetadataResponse,
@@ -158,7 +160,7 @@ impl Metadata {
                 continue;
             };
             match ErrorCode::of(topic.error_code) {
-                // Some partitions may lack a leader; the rest of the topic is still of use.
+                // A topic is still usable if only some of its partitions lack a leader.
                 Some(code) if topic.partitions.is_empty() => {
                     if code.is_unknown_topic() {
                         topics.remove(&name);
@@ -216,7 +218,7 @@ mod tests {
         assert_eq!(leader(&view), Some(1));
         let (view, _) = view.merge(led(2, 6, 9), true);
         assert_eq!(leader(&view), Some(2));
-        // Deleted and created again, it begins anew.
+        // The epochs of a recreated topic start over.
         let (view, _) = view.merge(led(3, 0, 10), false);
         assert_eq!(leader(&view), Some(3));
     }

@@ -1,4 +1,5 @@
-//! Brokers in this process, for tests: a test says what they answer, each connection is a pipe.
+//! In-process mock brokers for tests. The test supplies the responses, and each connection is an
+//! in-memory pipe.
 
 use crate::batch::{BatchBuilder, ProducerMark};
 use crate::config::ClientConfig;
@@ -28,22 +29,22 @@ use tidelog_compression::Compression;
 use tidelog_proto_kafka::{ShareAcknowledgeRequest, ShareFetchRequest};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 
-/// How long a call may take in these tests, unless a test says otherwise.
+/// The default call timeout in these tests.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_millis(200);
-/// A client of this name meets brokers as Apache Kafka 4.1 was.
+/// A client with this ID sees the API versions of Apache Kafka 4.1.
 pub(crate) const BEFORE_RENEWALS: &str = "kafka-4.1";
-/// Instead of waiting for records.
+/// The delay of a fetch, which stands in for long polling.
 const POLL: Duration = Duration::from_millis(2);
 const PIPE_BYTES: usize = 1 << 20;
 
-/// A request as a broker gets it.
+/// A request received by a mock broker.
 pub(crate) struct Asked {
     header: RequestHeader,
     body: Bytes,
 }
 
 impl Asked {
-    /// What `answer` says, if this is such a request.
+    /// Encodes the response from `respond` if this request has type `R`.
     pub(crate) fn with<R: Request>(
         &self,
         answer: impl FnOnce(R) -> R::Response,
@@ -52,7 +53,7 @@ impl Asked {
             return None;
         }
         let version = self.header.request_api_version;
-        let request = R::decode(&mut self.body.clone(), version).expect("a request");
+        let request = R::decode(&mut self.body.clone(), version).expect("the request decodes");
         Some(self.encode(&answer(request), version))
     }
 
@@ -60,8 +61,12 @@ impl Asked {
         let mut frame = BytesMut::from(&[0; 4][..]);
         let header = ResponseHeader::default().with_correlation_id(self.header.correlation_id);
         let header_version = T::header_version(version);
-        header.encode(&mut frame, header_version).expect("a header");
-        response.encode(&mut frame, version).expect("an answer");
+        header
+            .encode(&mut frame, header_version)
+            .expect("the response header encodes");
+        response
+            .encode(&mut frame, version)
+            .expect("the response encodes");
         let length = (frame.len() - 4) as u32;
         frame[..4].copy_from_slice(&length.to_be_bytes());
         frame
@@ -91,12 +96,12 @@ impl Asked {
 
 type Answers = dyn Fn(&Asked) -> Option<BytesMut> + Send + Sync;
 
-/// The answer that never comes.
+/// A marker that makes the broker never respond.
 pub(crate) fn never() -> BytesMut {
     BytesMut::new()
 }
 
-/// Brokers that answer as they are told. A request without an answer ends its connection.
+/// Brokers that respond through a handler. If the handler returns `None`, the connection is closed.
 struct Mock(Arc<Answers>);
 
 impl fmt::Debug for Mock {
@@ -117,7 +122,7 @@ impl Connector for Mock {
     }
 }
 
-/// Of broker 0.
+/// The port of broker 0.
 const PORT: i32 = 9000;
 
 async fn serve(mut stream: DuplexStream, answers: Arc<Answers>) {
@@ -127,9 +132,10 @@ async fn serve(mut stream: DuplexStream, answers: Arc<Answers>) {
             return;
         }
         let mut body = Bytes::from(frame);
-        let key = ApiKey::try_from((&body[..2]).get_i16()).expect("an API");
+        let key = ApiKey::try_from((&body[..2]).get_i16()).expect("the API key is known");
         let header_version = key.request_header_version((&body[2..4]).get_i16());
-        let header = RequestHeader::decode(&mut body, header_version).expect("a header");
+        let header =
+            RequestHeader::decode(&mut body, header_version).expect("the request header decodes");
         let asked = Asked { header, body };
         if [FetchRequest::KEY, ShareFetchRequest::KEY].contains(&asked.header.request_api_key) {
             tokio::time::sleep(POLL).await;
@@ -146,7 +152,7 @@ async fn serve(mut stream: DuplexStream, answers: Arc<Answers>) {
     }
 }
 
-/// A hasty client of brokers that answer so.
+/// Returns a client configuration with short timeouts whose brokers respond through `handler`.
 pub(crate) fn client(
     answers: impl Fn(&Asked) -> Option<BytesMut> + Send + Sync + 'static,
 ) -> ClientConfig {
@@ -157,7 +163,7 @@ pub(crate) fn client(
         .with_retry(RetryPolicy::exponential(ms(1), ms(5)))
 }
 
-/// One topic whose partitions are led by these of the brokers 0 to 2.
+/// Metadata for one topic whose partitions have these leaders among brokers 0 to 2.
 pub(crate) fn cluster(topic: &'static str, leaders: &[Option<i32>]) -> MetadataResponse {
     let brokers = (0..3).map(|id| {
         MetadataResponseBroker::default()
@@ -182,7 +188,9 @@ pub(crate) fn cluster(topic: &'static str, leaders: &[Option<i32>]) -> MetadataR
 /// A batch of one record at offset 0.
 pub(crate) fn batch(value: &'static str) -> Bytes {
     let builder = BatchBuilder::new(&Record::new("t", value), 0, Vec::new());
-    let closed = builder.close(Compression::None).expect("a batch");
+    let closed = builder
+        .close(Compression::None)
+        .expect("an uncompressed batch closes");
     closed.seal(ProducerMark::NONE)
 }
 

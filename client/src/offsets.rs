@@ -1,4 +1,4 @@
-//! Where partitions begin and end, and where in them a time is.
+//! Looks up the start offset, end offset or offset for a timestamp of partitions.
 
 use crate::boxed;
 use crate::cluster::{Cluster, Lane};
@@ -11,31 +11,32 @@ use kafka_protocol::protocol::StrBytes;
 use std::collections::{BTreeMap, HashMap};
 use tokio::time::Instant;
 
-/// A place in a partition.
+/// A position in a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StartPosition {
-    /// The first record that is kept.
+    /// The log start offset.
     Earliest,
-    /// After the last record there is now.
+    /// The current end of the partition.
     Latest,
-    /// This offset, 0 or more. Whether it is there is found out when it is read.
+    /// This offset, 0 or greater. It is validated only when it is read.
     Offset(i64),
-    /// The first record of this time or later, in milliseconds since 1970; the end when none is.
+    /// The first record with this timestamp or a later one, in milliseconds since the Unix epoch.
+    /// Resolves to the end if there is none.
     Timestamp(i64),
 }
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
-/// Leader epochs are in the request from this version on.
+/// The first ListOffsets version that carries leader epochs.
 const FIRST_VERSION_WITH_EPOCH: i16 = 4;
 
-/// Partitions by topic and index.
+/// A map keyed by topic name and partition index.
 pub(crate) type Places<T> = BTreeMap<(String, i32), T>;
 
-/// The offset of each place, asked of the partitions' leaders.
+/// Resolves each position to an offset at the partition's leader.
 ///
 /// # Errors
-/// When any of them has none before the call's deadline.
+/// Fails if any position cannot be resolved before the call's deadline.
 #[boxed]
 pub(crate) async fn find(
     cluster: &Cluster,
@@ -61,13 +62,14 @@ pub(crate) async fn find(
         let refresh = error.wants_metadata() || is_unknown(&error);
         retry.pause(error).await?;
         if refresh {
-            // The next attempt tells why, should this fail.
+            // If this fails, the next attempt reports the error.
             let _ = cluster.refresh().await;
         }
     }
 }
 
-/// One attempt to find the offsets of places in partitions that `leader` leads: what came of each.
+/// Resolves positions in partitions that `leader` leads, without retries. Returns a result per
+/// partition.
 pub(crate) async fn ask_leader(
     cluster: &Cluster,
     leader: i32,
@@ -76,7 +78,7 @@ pub(crate) async fn ask_leader(
 ) -> Places<Result<i64>> {
     let mut found = Places::new();
     let mut missing = Error::broker("find offsets", ErrorCode::OFFSET_NOT_AVAILABLE);
-    // A time after the last record becomes a question for the end.
+    // A timestamp after the last record needs a second request, for the end offset.
     for _ in 0..2 {
         let places: Vec<_> = open.keys().cloned().collect();
         if places.is_empty() {
@@ -107,8 +109,8 @@ fn is_unknown(error: &Error) -> bool {
     error.code().is_some_and(|code| code.is_unknown_topic())
 }
 
-/// One attempt: moves what it finds from `open` to `found`. A time after the last record becomes a
-/// question for the end.
+/// Makes one attempt and moves the resolved entries from `open` to `found`. A timestamp after the
+/// last record is replaced by a lookup of the end offset.
 async fn find_some(
     cluster: &Cluster,
     open: &mut Places<StartPosition>,
@@ -191,7 +193,7 @@ async fn ask(
     if answers.len() < places.len() {
         return Err(Error::Malformed {
             address: connection.address().clone(),
-            reason: format!("{} of {} offsets", answers.len(), places.len()),
+            reason: format!("received {} of {} offsets", answers.len(), places.len()),
         });
     }
     Ok(answers)

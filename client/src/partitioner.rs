@@ -1,5 +1,5 @@
-//! Which partition a record goes to: by its key as Kafka's clients do, else one that is kept until
-//! it has had a batch's worth of bytes (KIP-794).
+//! Chooses a record's partition: by key hash like Kafka's clients, or without a key by sticking to
+//! one partition for a batch's worth of bytes (KIP-794).
 
 use crate::metadata::PartitionInfo;
 use crate::record::Record;
@@ -7,15 +7,15 @@ use crate::retry::{next_random, random_seed};
 use std::fmt;
 use std::sync::Arc;
 
-/// Partition of a key: the same for every client that uses Kafka's default partitioner.
+/// Returns the partition for a key, matching Kafka's default partitioner.
 ///
 /// # Panics
-/// When `partitions` is 0.
+/// Panics if `partitions` is 0.
 pub fn partition_of_key(key: &[u8], partitions: usize) -> i32 {
     ((murmur2(key) & 0x7fff_ffff) as usize % partitions) as i32
 }
 
-/// MurmurHash2 in 32 bits with the seed of Kafka's `Utils.murmur2`.
+/// 32-bit MurmurHash2 with the seed of Kafka's `Utils.murmur2`.
 fn murmur2(data: &[u8]) -> u32 {
     const M: u32 = 0x5bd1_e995;
     const SEED: u32 = 0x9747_b28c;
@@ -39,27 +39,27 @@ fn murmur2(data: &[u8]) -> u32 {
 
 type Choose = dyn Fn(&Record, usize) -> i32 + Send + Sync;
 
-/// Which partition a record goes to that does not name one.
+/// Chooses the partition for records that do not specify one.
 #[derive(Clone, Default)]
 #[non_exhaustive]
 pub enum Partitioner {
-    /// By the key as Kafka's clients do ([`partition_of_key`]); without a key as
+    /// Hashes the key like Kafka's clients ([`partition_of_key`]). Records without a key use
     /// [`Partitioner::Sticky`].
     #[default]
     ByKey,
-    /// One partition until it has had a batch's worth of bytes, then another (KIP-794); only those
-    /// that have a leader, while any has. Keys do not matter.
+    /// Sticks to one partition for a batch's worth of bytes, then switches (KIP-794). Ignores keys,
+    /// and avoids leaderless partitions as long as any partition has a leader.
     Sticky,
-    /// One partition after the other, of those that have a leader, while any has. Keys do not
-    /// matter. Batches are smaller than with the others.
+    /// Rotates through the partitions, which yields smaller batches. Ignores keys, and avoids
+    /// leaderless partitions as long as any partition has a leader.
     RoundRobin,
-    /// A function of the record and the number of partitions, called with the topic's queue locked:
-    /// it should do nothing but choose.
+    /// A custom function of the record and the partition count. It is called with the topic's queue
+    /// locked, so it should do nothing else.
     Own(Arc<Choose>),
 }
 
 impl Partitioner {
-    /// The caller's own choice.
+    /// Creates a partitioner from a custom function.
     pub fn own(choose: impl Fn(&Record, usize) -> i32 + Send + Sync + 'static) -> Partitioner {
         Partitioner::Own(Arc::new(choose))
     }
@@ -80,7 +80,7 @@ impl fmt::Debug for Partitioner {
 #[derive(Debug)]
 pub(crate) struct Chooser {
     sticky: Sticky,
-    /// Where the next turn begins.
+    /// The next round-robin position.
     turn: usize,
 }
 
@@ -134,7 +134,7 @@ impl Sticky {
     fn new() -> Sticky {
         let mut random = random_seed();
         Sticky {
-            // Not yet reduced to a partition: the first choice does that.
+            // The first `choose` reduces this modulo the partition count.
             current: next_random(&mut random) as usize,
             bytes: 0,
             random,
@@ -151,7 +151,7 @@ impl Sticky {
         self.current as i32
     }
 
-    /// Takes another partition that has a leader, by chance; none when there is none.
+    /// Switches to a random other partition that has a leader, if there is one.
     fn move_on(&mut self, partitions: &[PartitionInfo]) {
         let current = self.current;
         let led = partitions.iter().enumerate();
@@ -184,7 +184,7 @@ mod tests {
                 -58_897_971,
             ),
             (b"abc", 479_470_107),
-            // Not in Kafka's test: neither words nor tail.
+            // Not in Kafka's test: empty input.
             (b"", 275_646_681),
         ];
         for (key, hash) in cases {
@@ -236,7 +236,7 @@ mod tests {
         assert_eq!(sticky.choose(&led(&[true]), 50, 100), 0);
     }
 
-    /// They would fill the buffer, and then hold up every topic.
+    /// Such records would fill the buffer and then block every topic.
     #[test]
     fn keyless_records_keep_away_from_partitions_without_a_leader() {
         let plain = Record::new("t", "v");
@@ -254,7 +254,11 @@ mod tests {
         let mut sticky = Sticky::new();
         let first = sticky.choose(&led(&[true, true]), 1, 100);
         let lost = [first != 0, first != 1];
-        assert_eq!(sticky.choose(&led(&lost), 1, 100), 1 - first, "at once");
+        assert_eq!(
+            sticky.choose(&led(&lost), 1, 100),
+            1 - first,
+            "switches immediately"
+        );
         let none = sticky.choose(&led(&[false; 3]), 1, 100);
         assert!((0..3).contains(&none));
     }

@@ -1,5 +1,5 @@
-//! A member in the protocol of KIP-848: the broker assigns, and each member moves to its new
-//! assignment on its own, telling the broker with heartbeats how far it has come.
+//! A member in the consumer group protocol (KIP-848). The broker computes the assignment, and each
+//! member reconciles to it independently, reporting its progress in heartbeats.
 
 use super::membership::{ChangeKind, Teller, Told};
 use super::offsets::Group;
@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
 const LEAVE: i32 = -1;
-/// Of a static member that will come back.
+/// The leave epoch of a static member that intends to return.
 const LEAVE_FOR_A_WHILE: i32 = -2;
 
 pub(super) struct BrokerMember {
@@ -29,15 +29,15 @@ pub(super) struct BrokerMember {
     topics: Vec<String>,
     teller: Teller,
     owned: BTreeSet<TopicPartition>,
-    /// As the broker wants it, by topic id.
+    /// The target assignment, by topic ID.
     target: Option<Vec<(Uuid, Vec<i32>)>>,
-    /// Names by id, of topics seen so far.
+    /// The names of the topics seen so far, by ID.
     names: BTreeMap<Uuid, String>,
     interval: Duration,
     backoff: Backoff,
-    /// Tell the broker everything with the next heartbeat, not only what is new.
+    /// Whether the next heartbeat carries all fields instead of only the changed ones.
     tell_all: bool,
-    /// What the broker was last told this member has.
+    /// The owned partitions last reported to the broker.
     told: Option<BTreeSet<TopicPartition>>,
 }
 
@@ -66,7 +66,7 @@ impl BrokerMember {
         }
     }
 
-    /// Runs until the consumer is gone or the membership fails for good.
+    /// Runs until the consumer is dropped or the membership fails permanently.
     pub(super) async fn run(mut self) {
         self.begin_anew();
         loop {
@@ -95,7 +95,8 @@ impl BrokerMember {
             }
             if self.teller.is_idle() {
                 tracing::warn!(
-                    "group {}: left, because no records were asked for in {} s",
+                    "group {}: left the group because the consumer did not poll for {} s \
+                     (max_poll_interval)",
                     self.group.coordinator.name(),
                     self.config.max_poll_interval.as_secs_f64()
                 );
@@ -107,14 +108,14 @@ impl BrokerMember {
         }
     }
 
-    /// What a failed heartbeat means: when to try again, or None for never.
+    /// Handles a failed heartbeat. Returns the delay before the retry, or `None` to stop.
     async fn trouble(&mut self, error: Error) -> Option<Duration> {
         self.group.coordinator.learn(&error);
         match error.code() {
             Some(ErrorCode::UNKNOWN_MEMBER_ID | ErrorCode::FENCED_MEMBER_EPOCH) => {
                 return self.lose_all().await.then_some(Duration::ZERO);
             }
-            // The member before this one is still in its session.
+            // The session of the previous member with this instance ID has not expired yet.
             Some(ErrorCode::UNRELEASED_INSTANCE_ID) => {
                 tracing::debug!("group {}: {error}", self.group.coordinator.name());
                 return Some(self.backoff.after(&error));
@@ -131,7 +132,7 @@ impl BrokerMember {
         }
         let error = self.group.as_rebalanced(error);
         self.lose_all().await;
-        // Whether anyone hears it or not, this is the end.
+        // The task ends whether or not the consumer receives the error.
         let _ = self.tell_alone(ChangeKind::Failed(error)).await;
         None
     }
@@ -154,7 +155,7 @@ impl BrokerMember {
         lost.is_empty() || self.tell_alone(ChangeKind::Lost(lost)).await
     }
 
-    /// Tells the consumer without being a member. False when it is gone.
+    /// Notifies the consumer without heartbeating. Returns `false` if the consumer was dropped.
     async fn tell_alone(&self, kind: ChangeKind) -> bool {
         let never = || async { Instant::now() + Duration::from_secs(3600) };
         let nothing_to_leave = || async {};
@@ -164,7 +165,7 @@ impl BrokerMember {
         told.await != Told::Gone
     }
 
-    /// One heartbeat, saying that the member has `owned`.
+    /// Sends one heartbeat that reports `owned`.
     async fn beat(&mut self, owned: &BTreeSet<TopicPartition>) -> Result<()> {
         let (member_id, epoch) = self.group.member();
         let mut request = ConsumerGroupHeartbeatRequest::default()
@@ -228,10 +229,11 @@ impl BrokerMember {
         topics.collect()
     }
 
-    /// Moves towards the target. True when the broker should be told at once.
+    /// Takes one step towards the target assignment. Returns `true` if a heartbeat should follow
+    /// immediately.
     ///
     /// # Errors
-    /// None when the consumer is gone, else what should be tried again.
+    /// `None` if the consumer was dropped, otherwise an error to retry.
     async fn reconcile(&mut self) -> Result<bool, Option<Error>> {
         let Some(target) = self.target.clone() else {
             return Ok(false);
@@ -245,7 +247,7 @@ impl BrokerMember {
         }
         let mut wanted = BTreeSet::new();
         for (id, partitions) in &target {
-            // A topic that no broker has told of yet is taken with a later heartbeat.
+            // A topic that is not in the metadata yet is picked up after a later heartbeat.
             if let Some(name) = self.names.get(id) {
                 let places = partitions.iter();
                 wanted.extend(places.map(|&p| TopicPartition::new(name.as_str(), p)));
@@ -268,7 +270,7 @@ impl BrokerMember {
         Ok(true)
     }
 
-    /// Tells the consumer, with heartbeats meanwhile that keep to what is the case.
+    /// Notifies the consumer, meanwhile sending heartbeats that report no change.
     async fn tell(&mut self, kind: ChangeKind) -> Result<(), Option<Error>> {
         let group = self.group.clone();
         let interval = self.interval;
@@ -286,17 +288,17 @@ impl BrokerMember {
                 .with_topic_partitions(None);
             if let Ok(response) = heartbeat(&group, &request).await {
                 group.identity.lock().generation = Some(response.member_epoch);
-                // Should the target have changed, a full heartbeat gets it again.
+                // If the target has changed, the next full heartbeat fetches it again.
             }
             Instant::now() + interval
         };
         let go = || async {
-            // Should it fail, the session ends by itself.
+            // If this fails, the session expires instead.
             let _ = leave(&group).await;
         };
         let next = Instant::now() + interval;
         let told = self.teller.tell(kind, next, beat, go).await;
-        // The broker repeats the assignment to who tells it everything.
+        // The broker repeats the assignment in response to a full heartbeat.
         self.tell_all = true;
         match told {
             Told::Done => Ok(()),
@@ -325,7 +327,7 @@ async fn heartbeat(
     Ok(response)
 }
 
-/// Tells the coordinator that the member goes, a static one for a while only.
+/// Leaves the group; a static member leaves only temporarily.
 pub(super) async fn leave(group: &Group) -> Result<()> {
     let (member_id, epoch) = group.member();
     if epoch <= 0 {

@@ -1,5 +1,5 @@
-//! A member in the classic protocol: joins, is assigned by whoever leads, sends heartbeats, and
-//! joins again when the group rebalances.
+//! A member in the classic group protocol. It joins, receives its assignment from the group leader,
+//! sends heartbeats, and rejoins when the group rebalances.
 
 use super::assign::{Assignor, MemberView};
 use super::membership::{ChangeKind, Teller, Told};
@@ -21,12 +21,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 
-/// Why a member leaves whose consumer does nothing.
+/// The LeaveGroup reason when the consumer has stopped polling.
 const IDLE: &str = "no records were asked for";
 const PROTOCOL_TYPE: &str = "consumer";
-/// Static members are known from this version on.
+/// The first JoinGroup version that supports static members.
 const FIRST_JOIN_WITH_INSTANCE: i16 = 5;
-/// How often the leader looks whether the topics have other partitions than it assigned.
+/// How often the group leader checks whether partition counts have changed since the assignment.
 const TOPICS_EVERY: Duration = Duration::from_secs(5);
 
 pub(super) struct ClassicMember {
@@ -36,25 +36,25 @@ pub(super) struct ClassicMember {
     topics: Vec<String>,
     teller: Teller,
     owned: BTreeSet<TopicPartition>,
-    /// What it had before it gave everything back, and in which generation.
+    /// The partitions owned before the last eager revocation, and their generation.
     last: (BTreeSet<TopicPartition>, i32),
-    /// The partitions of the topics as the assignment saw them, if this member leads.
+    /// The partition counts that the assignment was based on, if this member is the leader.
     assigned_topics: Option<BTreeMap<String, i32>>,
-    /// Of all members, as the leader needs it.
+    /// The union of all members' subscriptions; used by the leader.
     all_topics: BTreeSet<String>,
     backoff: Backoff,
 }
 
-/// Why a step did not lead to the next.
+/// The reason why the join or heartbeat loop stopped.
 enum Trouble {
-    /// Join again with the same member id.
+    /// Rejoin with the same member ID.
     Rejoin,
-    /// The group has forgotten this member: what it had is lost.
+    /// The coordinator no longer knows this member, and its partitions are lost.
     Forgotten,
-    /// The group has gone on without this member, and still knows it: what it had is lost, but not
-    /// its id. Under a new one, the group would wait for the old one until its session ends.
+    /// The member missed a generation and lost its partitions, but keeps its ID. If it rejoined
+    /// with a new ID, the group would wait for the old one's session to expire.
     LeftBehind,
-    /// The consumer is gone.
+    /// The consumer was dropped.
     Gone,
     Error(Error),
 }
@@ -93,7 +93,7 @@ impl ClassicMember {
         }
     }
 
-    /// Runs until the consumer is gone or the membership fails for good.
+    /// Runs until the consumer is dropped or the membership fails permanently.
     pub(super) async fn run(mut self) {
         loop {
             let ended = match self.rebalance().await {
@@ -123,7 +123,7 @@ impl ClassicMember {
                     if !passes {
                         let error = self.group.as_rebalanced(error);
                         self.group.identity.lock().member_id.clear();
-                        // Whether anyone hears it or not, this is the end.
+                        // The task ends whether or not the consumer receives the error.
                         let _ = self.lose_all().await;
                         let _ = self.tell(ChangeKind::Failed(error)).await;
                         return;
@@ -133,7 +133,7 @@ impl ClassicMember {
                         () = sleep(self.backoff.after(&error)) => {}
                         () = self.teller.gone() => return,
                     }
-                    // Should it fail, the next attempt tells why.
+                    // If this fails, the next attempt reports the error.
                     let _ = self.group.coordinator.cluster.refresh().await;
                 }
             }
@@ -148,16 +148,16 @@ impl ClassicMember {
         self.group.identity.lock().generation.unwrap_or(-1)
     }
 
-    /// Tells the consumer, with heartbeats meanwhile.
+    /// Notifies the consumer, sending heartbeats meanwhile.
     async fn tell(&self, kind: ChangeKind) -> Result<(), Trouble> {
         let every = self.config.heartbeat_interval;
         let beat = || async {
-            // What it says is heard by the next one; this keeps the session alive.
+            // This only keeps the session alive; a later heartbeat picks up any error.
             let _ = self.heartbeat().await;
             Instant::now() + every
         };
         let leave = || async {
-            // Should it fail, the session ends by itself.
+            // If this fails, the session expires instead.
             let _ = leave(&self.group, IDLE).await;
         };
         let next = Instant::now() + every;
@@ -173,7 +173,7 @@ impl ClassicMember {
         self.owned = owned;
     }
 
-    /// The group has given away all this member had.
+    /// Drops all partitions, which the group has reassigned, and notifies the consumer.
     async fn lose_all(&mut self) -> Result<(), Trouble> {
         {
             let mut identity = self.group.identity.lock();
@@ -187,7 +187,7 @@ impl ClassicMember {
         }
         match self.tell(ChangeKind::Lost(lost)).await {
             Err(Trouble::Forgotten) => {
-                // It has left the group meanwhile.
+                // The member left the group meanwhile.
                 self.group.identity.lock().member_id.clear();
                 Ok(())
             }
@@ -196,7 +196,7 @@ impl ClassicMember {
         }
     }
 
-    /// Joins and takes what it is assigned.
+    /// Joins the group and applies the new assignment.
     async fn rebalance(&mut self) -> Result<(), Trouble> {
         if !self.is_cooperative() && !self.owned.is_empty() {
             let owned = self.owned.clone();
@@ -217,11 +217,11 @@ impl ClassicMember {
         if !added.is_empty() {
             self.tell(ChangeKind::Assigned(added)).await?;
         }
-        // What was given back goes to others in the rebalance after this one.
+        // Revoked partitions are assigned to other members in a second rebalance.
         if again { Err(Trouble::Rejoin) } else { Ok(()) }
     }
 
-    /// Waits for the other members, and learns the generation.
+    /// Sends JoinGroup, which waits for the other members and returns the generation.
     async fn join(&self) -> Result<JoinGroupResponse, Trouble> {
         let config = self.group.coordinator.cluster.config();
         let limit = self.config.max_poll_interval + config.request_timeout;
@@ -275,7 +275,8 @@ impl ClassicMember {
         }
     }
 
-    /// The leader assigns; everybody learns what is theirs.
+    /// Sends SyncGroup, with the computed assignments if this member is the leader, and returns
+    /// this member's partitions.
     async fn sync(
         &mut self,
         joined: &JoinGroupResponse,
@@ -308,13 +309,13 @@ impl ClassicMember {
             request.protocol_name = joined.protocol_name.clone();
         }
         let response = connection.send(version, &request, limit).await?;
-        let what = format!("learn the assignment in group {:?}", coordinator.name());
+        let what = format!("get the assignment in group {:?}", coordinator.name());
         Error::check(what, response.error_code, None)?;
         let assigned = subscription::decode_assignment(response.assignment);
         assigned.ok_or_else(|| {
             Trouble::Error(Error::Malformed {
                 address: connection.address().clone(),
-                reason: "the assignment cannot be read".to_owned(),
+                reason: "cannot decode the assignment".to_owned(),
             })
         })
     }
@@ -326,7 +327,9 @@ impl ClassicMember {
         let name = joined.protocol_name.as_deref().unwrap_or_default();
         let assignor = Assignor::of_name(name).ok_or_else(|| Error::Config {
             setting: "assignors",
-            reason: format!("the group uses {name:?}, which is none of them"),
+            reason: format!(
+                "the group uses {name:?}, which is not one of the configured assignors"
+            ),
         })?;
         let members = joined.members.iter().filter_map(|member| {
             subscription::decode_member(
@@ -341,7 +344,7 @@ impl ClassicMember {
         let topics = self.partition_counts().await?;
         let assignment = assignor.assign(&members, &topics);
         tracing::debug!(
-            "group {}: {assignor} gives {assignment:?}",
+            "group {}: {assignor} assigned {assignment:?}",
             self.group.coordinator.name()
         );
         self.assigned_topics = Some(topics);
@@ -353,7 +356,7 @@ impl ClassicMember {
         Ok(each.collect())
     }
 
-    /// Of the topics that exist.
+    /// Returns the partition counts of the subscribed topics that exist.
     async fn partition_counts(&self) -> Result<BTreeMap<String, i32>> {
         let names: Vec<String> = self.all_topics.iter().cloned().collect();
         let cluster = &self.group.coordinator.cluster;
@@ -364,7 +367,7 @@ impl ClassicMember {
         Ok(counts.collect())
     }
 
-    /// Sends heartbeats until something happens.
+    /// Sends heartbeats until the member must rejoin or stop.
     async fn stay(&mut self) -> Trouble {
         let mut look_at = Instant::now() + TOPICS_EVERY;
         let mut beat_at = Instant::now() + self.config.heartbeat_interval;
@@ -376,7 +379,8 @@ impl ClassicMember {
             }
             if self.teller.is_idle() {
                 tracing::warn!(
-                    "group {}: left, because no records were asked for in {} s",
+                    "group {}: left the group because the consumer did not poll for {} s \
+                     (max_poll_interval)",
                     self.group.coordinator.name(),
                     self.config.max_poll_interval.as_secs_f64()
                 );
@@ -434,7 +438,7 @@ impl ClassicMember {
     }
 }
 
-/// Tells the coordinator that the member goes; a static one stays.
+/// Leaves the group. Does nothing for a static member.
 pub(super) async fn leave(group: &Group, reason: &str) -> Result<()> {
     let (member_id, _) = group.member();
     if member_id.is_empty() || group.instance_id.is_some() {

@@ -11,11 +11,12 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use tokio::time::timeout;
 
-/// A group that gives out the ids `m1`, `m2` and so on, and answers each heartbeat with `code`.
+/// A mock coordinator that assigns the member IDs `m1`, `m2` and so on, and responds to each
+/// heartbeat with `code`.
 #[derive(Debug)]
 struct Refusing {
     code: ErrorCode,
-    /// The members that joined, by the ids that they came with.
+    /// The member ID in each JoinGroup request.
     joined: Vec<String>,
 }
 
@@ -61,7 +62,7 @@ impl Refusing {
     }
 }
 
-/// A member whose heartbeats are answered so, and its group.
+/// Returns a consumer whose heartbeats receive `code`, and its mock coordinator.
 async fn member(code: ErrorCode) -> (Consumer, Arc<Mutex<Refusing>>) {
     let group = Refusing {
         code,
@@ -79,7 +80,7 @@ async fn member(code: ErrorCode) -> (Consumer, Arc<Mutex<Refusing>>) {
     (consumer, group)
 }
 
-/// The ids that a member comes with when its heartbeats are refused so.
+/// Returns the IDs with which a member joins when its heartbeats fail with `code`.
 async fn ids(code: ErrorCode) -> Vec<String> {
     let (mut consumer, group) = member(code).await;
     let joined = async {
@@ -116,6 +117,6 @@ async fn a_committer_tells_the_generation_of_its_member() {
         }
     };
     timeout(Duration::from_secs(20), joined).await.unwrap();
-    // The group numbers its generations by the requests to join, of which a new member makes two.
+    // The mock's generation is the count of JoinGroup requests, and a new member sends two.
     assert_eq!(committer.generation(), Some(2));
 }

@@ -1,4 +1,4 @@
-//! The broker that keeps the state of a group or of a transactional id.
+//! Finds and calls the coordinator of a group or transactional ID.
 
 use crate::cluster::{Cluster, Lane};
 use crate::connection::Connection;
@@ -10,17 +10,17 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// From this version on several keys are asked for at once.
+/// The first FindCoordinator version that takes a list of keys.
 const FIRST_VERSION_OF_MANY: i16 = 4;
 
-/// What is coordinated.
+/// The coordinator key type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     Group,
     Transaction,
 }
 
-/// Remembers the coordinator of one key; clones share what is known.
+/// Caches the coordinator of one key. Clones share the cache.
 #[derive(Debug, Clone)]
 pub(crate) struct Coordinator {
     pub(crate) cluster: Cluster,
@@ -47,7 +47,7 @@ impl Coordinator {
         &self.key
     }
 
-    /// A connection to the coordinator, looked up first if it is not known.
+    /// Returns a connection to the coordinator, looking it up first if necessary.
     pub(crate) async fn connection(&self, lane: Lane, deadline: Instant) -> Result<Connection> {
         let known = *self.known.lock();
         let id = match known {
@@ -67,12 +67,12 @@ impl Coordinator {
         }
     }
 
-    /// The next call looks it up anew.
+    /// Clears the cached coordinator, so that the next call looks it up again.
     pub(crate) fn forget(&self) {
         *self.known.lock() = None;
     }
 
-    /// Notes what an error says about the coordinator.
+    /// Clears the cached coordinator if the error shows that it is wrong or unreachable.
     pub(crate) fn learn(&self, error: &Error) {
         let lost = matches!(error, Error::Connection { .. } | Error::NoBroker { .. });
         if lost || error.code().is_some_and(|code| code.is_wrong_coordinator()) {
@@ -112,11 +112,11 @@ impl Coordinator {
         Ok(id)
     }
 
-    /// One request to the coordinator, sent again while it fails with what may pass. `check` reads
-    /// the error out of an answer.
+    /// Sends a request to the coordinator and retries on retriable errors. `check` extracts the
+    /// error from a response.
     ///
     /// # Errors
-    /// What `check` says, and [`Error::Timeout`] after the call timeout.
+    /// The error from `check`, or [`Error::Timeout`] after the call timeout.
     pub(crate) async fn call<R: Request + 'static>(
         &self,
         what: &'static str,
@@ -133,13 +133,13 @@ impl Coordinator {
         }
     }
 
-    /// Learns from `error`, then waits for the next attempt.
+    /// Handles `error` and backs off before the next attempt.
     pub(crate) async fn pause(&self, error: Error, retry: &mut Retry) -> Result<()> {
         self.learn(&error);
         let lost = matches!(error, Error::Connection { .. });
         retry.pause(error).await?;
         if lost {
-            // The next attempt tells why, should this fail.
+            // If this fails, the next attempt reports the error.
             let _ = self.cluster.refresh().await;
         }
         Ok(())

@@ -1,5 +1,5 @@
-//! What a consumer sees of its membership: a task keeps it alive, and tells of partitions that come
-//! and go, one change at a time, going on when the consumer has dealt with it.
+//! The consumer's interface to its group membership. A background task keeps the membership alive
+//! and sends assignment changes one at a time, waiting until the consumer has applied each.
 
 use super::broker::BrokerMember;
 use super::classic::ClassicMember;
@@ -17,29 +17,30 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
 
-/// What happens to the partitions of a member.
+/// A change to a member's assignment.
 #[derive(Debug, Clone)]
 pub(crate) enum ChangeKind {
     Assigned(BTreeSet<TopicPartition>),
-    /// To be given back; offsets can still be committed.
+    /// The partitions must be released; their offsets can still be committed.
     Revoked(BTreeSet<TopicPartition>),
-    /// Already given to others.
+    /// The partitions already belong to other members.
     Lost(BTreeSet<TopicPartition>),
-    /// The membership is over.
+    /// The membership has failed permanently.
     Failed(Error),
 }
 
-/// A change to deal with; `done` lets the member go on.
+/// A change for the consumer to apply. Sending on `done` lets the membership task continue.
 #[derive(Debug)]
 pub(crate) struct Change {
     pub kind: ChangeKind,
     pub done: oneshot::Sender<()>,
 }
 
-/// When the consumer was last seen asking for records; None while it is just asking.
+/// When the consumer last polled; `None` during a poll.
 pub(super) type LastPoll = Arc<Mutex<Option<Instant>>>;
 
-/// A membership; dropping it ends the heartbeats, and the group notices after the session timeout.
+/// A group membership. Dropping it stops the heartbeats, and the group removes the member after the
+/// session timeout.
 #[derive(Debug)]
 pub(crate) struct Membership {
     pub(crate) group: Group,
@@ -56,7 +57,7 @@ impl Drop for Membership {
 }
 
 impl Membership {
-    /// Begins to join.
+    /// Starts joining the group in the background.
     pub(crate) fn join(group: Group, config: GroupConfig, topics: Vec<String>) -> Membership {
         let (sender, changes) = mpsc::channel(1);
         let last_poll = LastPoll::new(Mutex::new(Some(Instant::now())));
@@ -88,7 +89,7 @@ impl Membership {
         }
     }
 
-    /// The next change. Dropping the future loses nothing.
+    /// Waits for the next change. Cancel safe.
     pub(crate) async fn change(&mut self) -> Change {
         match self.changes.recv().await {
             Some(change) => change,
@@ -99,17 +100,17 @@ impl Membership {
         }
     }
 
-    /// The consumer asks for records until the guard is dropped.
+    /// Marks the consumer as polling until the guard is dropped.
     pub(crate) fn polling(&self) -> Polling {
         *self.last_poll.lock() = None;
         Polling(self.last_poll.clone())
     }
 
-    /// Leaves the group, so that others need not wait for the session timeout. A static member
-    /// stays: it is expected back.
+    /// Leaves the group, so that other members need not wait for the session timeout. A static
+    /// member stays in the group because it is expected to return.
     ///
     /// # Errors
-    /// When the coordinator could not be told.
+    /// Fails if the request to the coordinator fails.
     pub(crate) async fn leave(self) -> Result<()> {
         self.task.abort();
         let left = match &self.config.protocol {
@@ -132,17 +133,17 @@ impl Drop for Polling {
     }
 }
 
-/// What became of a change.
+/// The outcome of notifying the consumer of a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Told {
     Done,
-    /// Dealt with after the member had left the group.
+    /// The consumer applied the change only after the member had left the group.
     Late,
-    /// The consumer is gone.
+    /// The consumer was dropped.
     Gone,
 }
 
-/// The task's end of it.
+/// The membership task's end of the channel to the consumer.
 #[derive(Debug, Clone)]
 pub(super) struct Teller {
     changes: mpsc::Sender<Change>,
@@ -151,15 +152,15 @@ pub(super) struct Teller {
 }
 
 impl Teller {
-    /// The consumer has not asked for records for too long.
+    /// Whether the consumer has exceeded the maximum poll interval.
     pub(super) fn is_idle(&self) -> bool {
         let last = *self.last_poll.lock();
         last.is_some_and(|last| last.elapsed() > self.max_poll_interval)
     }
 
-    /// Tells the consumer and waits until it has dealt with it, calling `beat` again and again
-    /// meanwhile. A consumer that asks for no records for too long has `leave` called, and is then
-    /// waited for without heartbeats.
+    /// Sends a change to the consumer and waits until it is applied, calling `beat` periodically.
+    /// If the consumer exceeds the maximum poll interval, calls `leave` and keeps waiting without
+    /// heartbeats.
     pub(super) async fn tell<B: Future<Output = Instant>, L: Future<Output = ()>>(
         &self,
         kind: ChangeKind,
@@ -181,7 +182,7 @@ impl Teller {
             }
         }
         tracing::warn!(
-            "left the group, because no records were asked for in {} s",
+            "left the group because the consumer did not poll for {} s (max_poll_interval)",
             self.max_poll_interval.as_secs_f64()
         );
         leave().await;
@@ -192,7 +193,7 @@ impl Teller {
         }
     }
 
-    /// Waits until the consumer is gone.
+    /// Waits until the consumer is dropped.
     pub(super) async fn gone(&self) {
         self.changes.closed().await;
     }

@@ -1,4 +1,4 @@
-//! How far a group has come: offsets committed and fetched at its coordinator.
+//! Commits and fetches a group's offsets at its coordinator.
 
 use super::coordinator::{Coordinator, Kind};
 use crate::cluster::Cluster;
@@ -19,31 +19,32 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// From version 10 on topics are named by their id, which a deleted topic no longer has.
+/// From version 10, topics are identified by ID, which a deleted topic no longer has.
 const COMMIT_VERSION_MAX: i16 = 9;
 const FETCH_VERSION_MAX: i16 = 9;
-/// From this version on several groups are asked for at once.
+/// The first OffsetFetch version that takes a list of groups.
 const FIRST_FETCH_OF_MANY: i16 = 8;
 
-/// How far a group has come in one partition.
+/// A group's committed offset in one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommittedOffset {
-    /// The next record to read.
+    /// The offset of the next record to read.
     pub offset: i64,
-    /// What the committing member wrote beside it.
+    /// The metadata committed with the offset.
     pub metadata: Option<String>,
 }
 
-/// Who commits. Without a membership (`generation` -1) the group must be empty, as for tools.
+/// The identity that commits are sent with. A non-member, such as an admin tool, sends generation
+/// -1 and can commit only while the group is empty.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Identity {
     pub member_id: String,
-    /// None: no member.
+    /// `None` for a non-member.
     pub generation: Option<i32>,
     pub owned: BTreeSet<TopicPartition>,
 }
 
-/// A group as one of its members or a tool sees it; clones share the identity.
+/// A handle to a group, held by a member or an admin tool. Clones share the identity.
 #[derive(Debug, Clone)]
 pub(crate) struct Group {
     pub(crate) coordinator: Coordinator,
@@ -69,7 +70,7 @@ impl Group {
         id.map(|id| StrBytes::from_string(id.to_string()))
     }
 
-    /// Member id and generation as requests carry them.
+    /// Returns the member ID and generation in their wire form.
     pub(crate) fn member(&self) -> (StrBytes, i32) {
         let identity = self.identity.lock();
         let member_id = StrBytes::from_string(identity.member_id.clone());
@@ -79,7 +80,7 @@ impl Group {
     /// Commits these offsets.
     ///
     /// # Errors
-    /// [`Error::Rebalanced`] when one of the partitions belongs to another member by now.
+    /// [`Error::Rebalanced`] if a partition now belongs to another member.
     pub(crate) async fn commit(&self, offsets: &BTreeMap<TopicPartition, i64>) -> Result<()> {
         if offsets.is_empty() {
             return Ok(());
@@ -108,7 +109,7 @@ impl Group {
                 return Ok(());
             };
             let error = self.as_rebalanced(error);
-            // A newer generation in which the partitions are still ours takes the commit.
+            // Retry in the new generation if this member still owns the partitions.
             let Error::Rebalanced { .. } = &error else {
                 return Err(error);
             };
@@ -154,11 +155,11 @@ impl Group {
         }
     }
 
-    /// What the group has committed for these partitions, or for all it has. Partitions without a
-    /// commit are left out. Waits for transactions that are just committing offsets.
+    /// Returns the committed offsets of these partitions, or of all with `None`, omitting
+    /// partitions without one. Waits for pending transactional offset commits.
     ///
     /// # Errors
-    /// When the coordinator cannot be asked before the call's deadline.
+    /// Fails if the coordinator cannot be reached before the call's deadline.
     pub(crate) async fn committed(
         &self,
         places: Option<&[TopicPartition]>,

@@ -1,5 +1,5 @@
-//! How members of a classic group tell each other what they want and get: Kafka's
-//! `ConsumerProtocolSubscription` and `ConsumerProtocolAssignment`, each after its version.
+//! Encodes the subscriptions and assignments of classic group members: Kafka's
+//! `ConsumerProtocolSubscription` and `ConsumerProtocolAssignment`, each prefixed with its version.
 
 use super::assign::{Assignor, MemberView};
 use crate::topic_partition::TopicPartition;
@@ -13,7 +13,7 @@ use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use std::collections::{BTreeMap, BTreeSet};
 
 const SUBSCRIPTION_VERSION: i16 = 3;
-/// The first version has all that is used here, and every client reads it.
+/// Version 0 has every field used here, and every client can read it.
 const ASSIGNMENT_VERSION: i16 = 0;
 
 type Topics = Vec<(TopicName, Vec<i32>)>;
@@ -33,8 +33,8 @@ fn by_topic<'a>(places: impl IntoIterator<Item = &'a TopicPartition>) -> Topics 
     named.collect()
 }
 
-/// What this member wants, as one assignor's metadata in JoinGroup. `owned` is what it keeps while
-/// it joins, `last` what it had before it gave everything back.
+/// Encodes this member's JoinGroup metadata for one assignor. `owned` holds the partitions that it
+/// keeps while joining, `last` those that it owned before an eager revocation.
 pub(super) fn encode_subscription(
     assignor: Assignor,
     topics: &[String],
@@ -56,8 +56,8 @@ pub(super) fn encode_subscription(
     encode(&subscription, SUBSCRIPTION_VERSION)
 }
 
-/// What Kafka's `StickyAssignor` writes: topics with partitions, then the generation; the
-/// cooperative one writes the generation alone.
+/// Encodes the user data like Kafka's `StickyAssignor`: the previous partitions by topic, then the
+/// generation. The cooperative assignor writes only the generation.
 fn user_data(
     assignor: Assignor,
     last: &BTreeSet<TopicPartition>,
@@ -87,7 +87,7 @@ fn user_data(
     Some(out.freeze())
 }
 
-/// A member as its metadata describes it. None when that makes no sense.
+/// Decodes a member's JoinGroup metadata. Returns `None` if it is malformed.
 pub(super) fn decode_member(
     member_id: &str,
     instance_id: Option<&str>,
@@ -143,13 +143,13 @@ fn read_user_data(
     }
     let told = match assignor {
         Assignor::Range | Assignor::RoundRobin => None,
-        // The oldest version of the sticky one tells no generation.
+        // The oldest version of the sticky assignor has no generation.
         Assignor::Sticky | Assignor::CooperativeSticky => data.try_get_i32().ok(),
     };
     Some((places, told))
 }
 
-/// What one member gets, for SyncGroup.
+/// Encodes one member's assignment for SyncGroup.
 pub(super) fn encode_assignment<'a>(places: impl IntoIterator<Item = &'a TopicPartition>) -> Bytes {
     let topics = by_topic(places).into_iter().map(|(topic, partitions)| {
         AssignedTopic::default()
@@ -162,7 +162,7 @@ pub(super) fn encode_assignment<'a>(places: impl IntoIterator<Item = &'a TopicPa
     encode(&assignment, ASSIGNMENT_VERSION)
 }
 
-/// The partitions of an assignment; nothing at all means none.
+/// Decodes the partitions of an assignment. Empty input means no partitions.
 pub(crate) fn decode_assignment(mut bytes: Bytes) -> Option<BTreeSet<TopicPartition>> {
     if bytes.is_empty() {
         return Some(BTreeSet::new());
@@ -181,7 +181,7 @@ pub(crate) fn decode_assignment(mut bytes: Bytes) -> Option<BTreeSet<TopicPartit
 fn encode<M: Encodable>(message: &M, version: i16) -> Bytes {
     let mut out = BytesMut::new();
     out.put_i16(version);
-    // Lists and strings of a subscription are far from what a length can say.
+    // Encoding cannot fail: these lists and strings are far below the length limits.
     let encoded = message.encode(&mut out, version);
     debug_assert!(encoded.is_ok(), "{encoded:?}");
     out.freeze()
@@ -215,7 +215,7 @@ mod tests {
         }
     }
 
-    /// Bytes as Kafka's `StickyAssignor` and first version of `ConsumerProtocol` write them.
+    /// The bytes are those written by Kafka's `StickyAssignor` and version 0 of `ConsumerProtocol`.
     #[test]
     fn what_an_eager_sticky_member_had_is_in_its_user_data() {
         let data = b"\0\0\0\x01\0\x01t\0\0\0\x02\0\0\0\0\0\0\0\x02\0\0\0\x05";

@@ -1,9 +1,8 @@
-//! The producer: records wait in batches a partition, one task sends them.
+//! The producer. Records accumulate in per-partition batches, which one background task sends.
 //!
-//! `accumulator` is where records wait, `spare` the buffers they wait in, `sender` the task, `slot`
-//! what it keeps of each partition, `request` one Produce request and its answer, `outcome` what
-//! became of a batch, `deliveries` follows many records, `transaction` is what becomes visible
-//! together, `config` the settings.
+//! `accumulator` holds the batches and `buffer_pool` recycles their buffers. `sender` is the task,
+//! `partition_state` its per-partition state, and `request` one Produce request. `outcome` is a
+//! batch's result, `deliveries` tracks many records, and `transaction` implements transactions.
 
 mod accumulator;
 mod config;
@@ -40,19 +39,19 @@ use transaction::Transactional;
 /// Where a record was written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RecordPosition {
-    /// The id of the topic that it was written to; another when a deleted topic's name came back.
-    /// All zero when the broker did not say: `acks=0`, or one too old to be told by id (KIP-516).
+    /// The topic ID, which changes if the topic is deleted and recreated. All zeros with `acks=0`
+    /// or if the broker cannot produce by topic ID (KIP-516).
     pub topic_id: [u8; 16],
-    /// The partition it went to: the one asked for, or the partitioner's choice.
+    /// The partition, as specified on the record or chosen by the partitioner.
     pub partition: i32,
-    /// None when the broker did not say: `acks=0`, or a batch it had already and no longer
-    /// remembers the place of.
+    /// The offset. `None` with `acks=0`, or for a duplicate batch whose offset the broker no longer
+    /// knows.
     pub offset: Option<i64>,
 }
 
-/// Resolves when the record is written, or is known not to be. Dropping it changes nothing; what
-/// became of records is then told as a whole, by [`Producer::flush`] or [`Transaction::commit`].
-/// [`Deliveries`] follows many at little cost.
+/// Resolves when a record has been written or has failed. Dropping it does not cancel the send;
+/// failures are then reported in aggregate by [`Producer::flush`] or [`Transaction::commit`].
+/// [`Deliveries`] tracks many records cheaply.
 #[derive(Debug, Clone)]
 pub struct Delivery {
     outcome: Outcome,
@@ -66,7 +65,7 @@ impl Future for Delivery {
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let (topic_id, offset) = match ready!(Pin::new(&mut self.outcome).poll(context)) {
             Ok(fate) => fate.of_record(self.index)?,
-            // The sending task ended with the batch in its hands.
+            // The sender task ended before completing the batch.
             Err(_) => return Poll::Ready(Err(Error::Closed)),
         };
         Poll::Ready(Ok(RecordPosition {
@@ -77,8 +76,8 @@ impl Future for Delivery {
     }
 }
 
-/// Sends records. Clones are the same producer; call [`Producer::close`] at the end, because
-/// dropping the last one gives up what is not sent yet.
+/// Sends records. Clones share one producer. Call [`Producer::close`] at the end, because dropping
+/// the last clone discards unsent records.
 #[derive(Debug, Clone)]
 pub struct Producer {
     inner: Arc<Inner>,
@@ -101,12 +100,11 @@ impl Drop for Inner {
 }
 
 impl Producer {
-    /// Connects; with a [`ProducerConfig::transactional_id`] it also takes over from an earlier
-    /// producer of this id, aborting what that one left open.
+    /// Connects to the cluster. With a [`ProducerConfig::transactional_id`], also fences any
+    /// earlier producer with that ID and aborts its open transaction.
     ///
     /// # Errors
-    /// [`Error::NoBroker`] when no bootstrap address answers, [`Error::Config`] for settings that
-    /// exclude each other.
+    /// [`Error::NoBroker`] if no bootstrap server responds; [`Error::Config`] if settings conflict.
     #[boxed]
     pub async fn new(client: ClientConfig, config: ProducerConfig) -> Result<Producer> {
         config.check()?;
@@ -139,13 +137,13 @@ impl Producer {
         })
     }
 
-    /// Puts `record` into its batch, waiting for room first when too much is on its way. Records
-    /// for one partition are written in the order of these calls.
+    /// Appends `record` to a batch, first waiting for buffer space if necessary. Records for one
+    /// partition are written in call order.
     ///
     /// # Errors
-    /// When the record cannot be sent at all: its topic or partition does not exist, it is too
-    /// large, or no room was made in time; or when the producer is transactional and the record
-    /// belongs into a [`Transaction`]. What happens later is the [`Delivery`]'s.
+    /// Fails if the topic or partition does not exist, the record is too large, no buffer space
+    /// became free in time, or the producer is transactional and the record must go through a
+    /// [`Transaction`]. Later failures are reported by the [`Delivery`].
     pub async fn send(&self, record: Record) -> Result<Delivery> {
         if self.inner.transactional.is_some() {
             return Err(Error::Config {
@@ -156,26 +154,26 @@ impl Producer {
         self.inner.send(record).await
     }
 
-    /// Opens a transaction, waiting until the one before is ended.
+    /// Begins a transaction, first waiting for the previous one to end.
     ///
     /// # Errors
-    /// [`Error::Config`] without a [`ProducerConfig::transactional_id`], [`Error::Fenced`] when
-    /// another producer with this id has begun.
+    /// [`Error::Config`] without a [`ProducerConfig::transactional_id`]; [`Error::Fenced`] if
+    /// another producer has taken over the ID.
     #[boxed]
     pub async fn begin(&self) -> Result<Transaction> {
         Transaction::begin(self.inner.clone()).await
     }
 
-    /// Waits until every record sent before this call is written or given up.
+    /// Waits until every record sent before this call has been written or has failed.
     ///
     /// # Errors
-    /// The first failure among the batches that were still on their way.
+    /// Returns the first failure among the batches that were still pending.
     #[boxed]
     pub async fn flush(&self) -> Result<()> {
         self.inner.flush().await
     }
 
-    /// Flushes; the sending task ends with the last clone.
+    /// Flushes and drops this handle. The sender task ends with the last clone.
     ///
     /// # Errors
     /// As [`Producer::flush`].
@@ -184,7 +182,7 @@ impl Producer {
         self.flush().await
     }
 
-    /// How far it has come since it was made.
+    /// Returns the producer's statistics since its creation.
     pub fn progress(&self) -> Progress {
         self.inner.accumulator.progress()
     }
@@ -235,7 +233,7 @@ impl Inner {
             Ok(true) => Ok(()),
             Ok(false) => Err(Error::Closed),
             Err(_) => Err(Error::Timeout {
-                what: "make room for the record".to_owned(),
+                what: "wait for buffer space for the record".to_owned(),
                 waited_ms: limit.as_millis() as u64,
                 last: self.accumulator.why_full(),
             }),
@@ -252,16 +250,16 @@ impl Inner {
     }
 }
 
-/// What has become of the records so far.
+/// A producer's delivery statistics.
 #[derive(Debug, Clone, Default)]
 pub struct Progress {
-    /// Records that are written, since the producer was made.
+    /// The number of records written since the producer was created.
     pub delivered_records: u64,
-    /// Records that are known not to be written, or of which that is not known.
+    /// The number of records that failed or whose outcome is unknown.
     pub failed_records: u64,
-    /// Why the first of `failed_records` failed.
+    /// The error of the first failed record.
     pub first_error: Option<Error>,
-    /// Records waiting or on their way.
+    /// The size in bytes of the records that are queued or in flight.
     pub buffered_bytes: usize,
 }
 

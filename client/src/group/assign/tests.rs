@@ -25,7 +25,8 @@ fn show(assignment: &Assignment) -> Vec<String> {
     shown.collect()
 }
 
-/// The example in the documentation of Kafka's `RangeAssignor`, and static members in order.
+/// The example from the documentation of Kafka's `RangeAssignor`, plus the ordering of static
+/// members.
 #[test]
 fn range_gives_runs_of_each_topic() {
     let mut members = [member("c1", "t0 t1"), member("c0", "t0 t1")];
@@ -59,7 +60,7 @@ fn round_robin_deals_and_passes_over_who_does_not_want() {
 
 #[test]
 fn sticky_is_even_through_chains_of_members_with_different_wishes() {
-    // c2 alone wants t2; only c1 can relieve it of t1, and c0 in turn relieves c1 of t0.
+    // Only c2 subscribes to t2, so c1 must take t1 from c2, and c0 must take t0 from c1.
     let members = [
         member("c0", "t0"),
         member("c1", "t0 t1"),
@@ -71,7 +72,7 @@ fn sticky_is_even_through_chains_of_members_with_different_wishes() {
     assert_eq!(loads, [3, 3, 3], "{:?}", show(&assigned));
 }
 
-/// What the next generation would see of its members.
+/// Updates the members to how the next generation's leader sees them.
 fn rejoin(members: &mut [MemberView], assignment: &Assignment, generation: i32) {
     for member in members {
         member.owned = assignment[&member.member_id].clone();
@@ -89,13 +90,13 @@ fn sticky_moves_only_what_it_must_when_a_member_comes_or_goes() {
     let second = Assignor::Sticky.assign(&members, &wanted);
     assert!(second.values().all(|places| places.len() == 3));
     for id in ["c0", "c1", "c2"] {
-        assert!(second[id].is_subset(&first[id]), "{id} got something else");
+        assert!(second[id].is_subset(&first[id]), "{id} gained a partition");
     }
     rejoin(&mut members, &second, 2);
     members.remove(0);
     let third = Assignor::Sticky.assign(&members, &wanted);
     for id in ["c1", "c2", "c3"] {
-        assert!(third[id].is_superset(&second[id]), "{id} lost something");
+        assert!(third[id].is_superset(&second[id]), "{id} lost a partition");
     }
 }
 
@@ -107,10 +108,14 @@ fn of_two_owners_the_newer_generation_is_believed() {
         member.generation = at as i32;
         member.owned = (0..2).map(|p| TopicPartition::new("t", p)).collect();
     }
-    // "old" has lost both; one comes back to it for evenness, but is not held back from it.
+    // "old" has lost both partitions. Balancing gives one back, but it is withheld until "new"
+    // revokes it.
     let assigned = Assignor::CooperativeSticky.assign(&members, &wanted);
     assert_eq!(assigned["new"].len(), 1);
-    assert!(assigned["old"].is_empty(), "still read by the other");
+    assert!(
+        assigned["old"].is_empty(),
+        "the partition is still owned by the other member"
+    );
 }
 
 #[test]
@@ -173,7 +178,7 @@ proptest! {
             for member in &members {
                 for place in &assignment[&member.member_id] {
                     prop_assert!(member.topics.contains(&*place.topic));
-                    prop_assert!(seen.insert(place.clone()), "{place} twice by {assignor}");
+                    prop_assert!(seen.insert(place.clone()), "{place} assigned twice by {assignor}");
                 }
             }
             let wanted = topics.iter().filter(|(t, _)| members.iter().any(|m| m.topics.contains(*t)));
@@ -204,7 +209,8 @@ proptest! {
     #[test]
     fn cooperative_never_gives_one_partition_to_two_and_settles((members, topics) in group()) {
         let mut members = members;
-        // A group in which everybody was in the last generation, with one owner each.
+        // Start from a group in which all members share a generation and each partition has one
+        // owner.
         let start = Assignor::RoundRobin.assign(&members, &topics);
         rejoin(&mut members, &start, 1);
         members.push(MemberView { member_id: "z".to_owned(), owned: BTreeSet::new(), ..members[0].clone() });
@@ -212,7 +218,7 @@ proptest! {
         for member in &members {
             for other in members.iter().filter(|o| o.member_id != member.member_id) {
                 let given = &assignment[&member.member_id];
-                prop_assert!(given.is_disjoint(&other.owned), "taken while still read");
+                prop_assert!(given.is_disjoint(&other.owned), "assigned while still owned by another member");
             }
         }
         for generation in 2..4 {
