@@ -1,5 +1,5 @@
-//! Has replicas that nothing is asked of give back the memory that they have used before, and their
-//! files. Where open files are scarce, those do as well that were used a moment ago.
+//! Releases the memory and files of idle replicas. When file descriptors are scarce, recently used
+//! replicas close their files too.
 
 use crate::group::{Group, State};
 use crate::node::{METADATA_GROUP, NodeShared, end_after_failed_sync};
@@ -12,15 +12,15 @@ use tidelog_storage::log::in_turn_to_sync;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// Pauses between two looks at all replicas,
+/// Interval between scans of all replicas.
 const LOOK_INTERVAL: Duration = Duration::from_secs(15);
-/// and at how many files are open.
+/// Interval between checks of the number of open files.
 const FILES_INTERVAL: Duration = Duration::from_secs(1);
 const FILES_INTERVAL_MIN: Duration = Duration::from_millis(100);
-/// What was not used for so long gives back its files when there are few.
+/// When file descriptors are scarce, replicas unused for this long close their files.
 const IDLE_WHEN_SCARCE: Duration = Duration::from_millis(500);
 
-/// Puts replicas to rest that were not used for `after`, until `stop`.
+/// Releases the resources of replicas that have been unused for `after`, until `stop`.
 pub async fn put_to_rest(
     shared: Arc<NodeShared>,
     after: Duration,
@@ -44,7 +44,7 @@ pub async fn put_to_rest(
             continue;
         }
         looked = Instant::now();
-        // Everybody waits for who leads the cluster.
+        // The whole cluster depends on the metadata group, so it never goes idle.
         for group in shared.groups_that(|group| group.id != METADATA_GROUP) {
             group.rest(after);
             tokio::task::consume_budget().await;
@@ -65,13 +65,15 @@ fn close_files(shared: &NodeShared) {
         }
     }
     if closed > 0 {
-        tracing::info!("many files are open: closed those of {closed} partitions");
+        tracing::info!(
+            "file descriptors are running low: closed the files of {closed} idle partitions"
+        );
     }
 }
 
-/// Whether a replica is used.
+/// Whether a replica is in use.
 pub enum Use {
-    /// Since then it was not.
+    /// The time of its last event.
     Last(Instant),
     Rests,
 }
@@ -92,7 +94,7 @@ impl Group {
         }
     }
 
-    /// Whether nothing was asked of it for so long.
+    /// Whether the replica has been unused for at least `time`.
     fn is_idle(&self, time: Duration) -> bool {
         match self.state.lock().used {
             Use::Last(at) => at.elapsed() >= time,
@@ -100,7 +102,7 @@ impl Group {
         }
     }
 
-    /// Whether it has given back what it can, as nothing was asked of it for long.
+    /// Whether the replica is idle and has released its resources.
     pub(crate) fn rests(&self) -> bool {
         matches!(self.state.lock().used, Use::Rests)
     }

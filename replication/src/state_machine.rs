@@ -1,4 +1,4 @@
-//! Applies committed entries: to a partition log, or to the metadata.
+//! Applies committed entries to a partition log or to the metadata.
 
 use crate::log_store::GroupLog;
 use crate::node::MetadataMachine;
@@ -17,8 +17,8 @@ use tidelog_storage::log::{AppendBatch, AppendOutcome, PartitionLog, ShareChange
 use tokio::sync::Notify;
 
 const GROUP_STATE_VERSION: u32 = 1;
-/// What a leader offers in place of its log: for a partition everything but the batches, which the
-/// receiver reads from the replicas; for the metadata group all of it.
+/// The content of a snapshot. For a partition it holds all state except the batches, which the
+/// receiver reads from other replicas. For the metadata group it holds the full state.
 #[derive(Debug, Clone)]
 pub struct Manifest {
     pub last: LogId,
@@ -26,7 +26,7 @@ pub struct Manifest {
     pub bytes: Bytes,
 }
 
-/// What entries are applied to.
+/// The state machine that entries are applied to.
 pub enum Machine {
     Partition(Arc<PartitionLog>),
     Metadata(Mutex<Box<dyn MetadataMachine>>),
@@ -45,8 +45,8 @@ pub struct GroupMachine {
     /// Term of the last applied entry: a leader of that term has applied all earlier terms.
     applied_term: AtomicU64,
     pub waiters: Waiters,
-    /// Held while a checkpoint is under way: the journal's threads, the cleaners and the end of a
-    /// copy may all want one, and they write the same files.
+    /// Serializes checkpoints. The journal's threads, the log cleaners and snapshot installation
+    /// can all start one, and they write the same files.
     checkpointing: Mutex<()>,
     stopping: AtomicBool,
     stopped: Notify,
@@ -90,7 +90,7 @@ impl GroupMachine {
         self.applied.lock().last
     }
 
-    /// Who takes part, as far as is applied.
+    /// The configuration as of the last applied entry.
     pub fn membership(&self) -> GroupMembership {
         self.applied.lock().membership.clone()
     }
@@ -99,12 +99,12 @@ impl GroupMachine {
         self.applied_term.load(Ordering::Acquire)
     }
 
-    /// One past the last entry that is applied.
+    /// One past the index of the last applied entry.
     pub fn applied_end(&self) -> u64 {
         end_of(self.applied_log_id())
     }
 
-    /// From now on nothing here waits: neither for room on a full disk nor for a copy to be whole.
+    /// Cancels all current and future waits for disk space or for a snapshot transfer.
     pub fn stop(&self) {
         self.stopping.store(true, Ordering::SeqCst);
         self.stopped.notify_waiters();
@@ -114,12 +114,12 @@ impl GroupMachine {
         self.stopping.load(Ordering::SeqCst)
     }
 
-    /// Does `work`, unless the group is stopped before it ends.
+    /// Runs `work`, but fails if the group is stopped first.
     pub(crate) async fn unless_stopped<T>(
         &self,
         work: impl Future<Output = io::Result<T>>,
     ) -> io::Result<T> {
-        // It hears of a stop from here on.
+        // Register for the notification before checking the flag.
         let is_stopped = self.stopped.notified();
         if self.is_stopping() {
             return Err(stopped());
@@ -131,7 +131,8 @@ impl GroupMachine {
         }
     }
 
-    /// Makes what is applied durable and journals it as the group's checkpoint. Blocks on the disk.
+    /// Makes the applied state durable and journals it as the group's checkpoint. Blocks on the
+    /// disk.
     pub fn checkpoint(&self, log: &GroupLog) -> Result<(), StorageError> {
         let _alone = self.checkpointing.lock();
         if let Machine::Partition(partition) = &self.machine {
@@ -162,8 +163,8 @@ impl GroupMachine {
         }
     }
 
-    /// What is applied here, to be offered to a replica that lacks entries which are purged; `None`
-    /// before anything is.
+    /// A snapshot of the applied state, for a replica that needs purged entries; `None` if nothing
+    /// is applied yet.
     pub fn manifest(&self) -> Option<Manifest> {
         let applied = self.applied.lock();
         let bytes = match &self.machine {
@@ -177,7 +178,7 @@ impl GroupMachine {
         })
     }
 
-    /// All that a manifest names is here.
+    /// Records that the snapshot described by `manifest` is installed.
     pub(crate) fn set_applied(&self, manifest: &Manifest) {
         {
             let mut applied = self.applied.lock();
@@ -192,8 +193,8 @@ impl GroupMachine {
         self.applied_term.store(term, Ordering::Release);
     }
 
-    /// Applies a run of entries; returns the replies in order, or `None` when the disk is full and
-    /// the same call has to be made again.
+    /// Applies a run of entries and returns the replies in order. `None` means that the disk is
+    /// full and the call must be repeated.
     pub(crate) fn apply_run(&self, run: &[RaftEntry]) -> io::Result<Option<Vec<Reply>>> {
         let mut applied = self.applied.lock();
         let mut replies = Vec::with_capacity(run.len());
@@ -212,7 +213,7 @@ impl GroupMachine {
                         if next == 0 {
                             return Ok(None);
                         }
-                        // What came before is applied; only the rest is tried again.
+                        // The earlier entries are applied; only the rest is retried.
                         break;
                     };
                     let applied_now = more.len();
@@ -252,7 +253,8 @@ impl GroupMachine {
                 self.advance(&mut applied, entry);
             }
         }
-        // Who waits for an index looks at the metadata once it is reached.
+        // Publish before advancing: a task that waits for an index reads the metadata once it is
+        // reached.
         if let (Machine::Metadata(machine), Some(last)) = (&self.machine, run.last()) {
             if replies.iter().any(|r| matches!(r, Reply::Metadata { .. })) {
                 machine.lock().publish();
@@ -345,12 +347,12 @@ impl GroupMachine {
     }
 }
 
-/// What work ends with whose group is stopped.
+/// The error returned for work on a stopped group.
 pub fn stopped() -> io::Error {
     io::Error::other("the replica is stopped")
 }
 
-/// Raft terms count elections: 2³¹ of them are out of reach.
+/// Converts a Raft term to a Kafka leader epoch. Terms count elections, so they never reach 2³¹.
 pub fn leader_epoch(term: u64) -> i32 {
     i32::try_from(term).unwrap_or(i32::MAX)
 }
@@ -362,7 +364,7 @@ fn produce_run(entries: &[RaftEntry]) -> usize {
         .count()
 }
 
-/// Whether who waits for records or for the log's ends has to look again.
+/// Whether the entry must wake tasks that wait for records or for the log's offsets.
 pub(crate) fn concerns_readers(entry: &RaftEntry) -> bool {
     !matches!(entry.payload, Payload::Normal(Command::Share(_)))
 }
@@ -373,7 +375,8 @@ pub fn decode_group_state(bytes: &[u8]) -> Result<(GroupMembership, Bytes), Malf
         peer::GroupState::decode(bytes).map_err(|e| Malformed(format!("checkpoint: {e}")))?;
     if state.version != GROUP_STATE_VERSION {
         return Err(Malformed(format!(
-            "checkpoint version {} is not known to this build: start the broker with the build that wrote it",
+            "checkpoint version {} is not supported by this build: start the broker with the \
+             build that wrote it",
             state.version
         )));
     }
@@ -398,7 +401,7 @@ mod tests {
         assert_eq!(machine, state.machine);
         state.version += 1;
         let refused = decode_group_state(&state.encode_to_vec());
-        let message = refused.expect_err("not known").to_string();
-        assert!(message.contains("version 2 is not known"), "{message}");
+        let message = refused.expect_err("an unknown version").to_string();
+        assert!(message.contains("version 2 is not supported"), "{message}");
     }
 }

@@ -1,27 +1,27 @@
-//! Slows down what replicas copy that are not voters yet, so that moves leave room for the load.
+//! Limits the replication rate of learners, so that reassignments leave bandwidth for clients.
 //!
-//! The leader holds back entries that it sends to a learner, and a learner that copies from the
-//! others' logs holds back its reads. Nobody waits for a learner, so nothing else is slower.
+//! The leader delays the entries that it sends to a learner, and a learner that copies from other
+//! replicas' logs delays its reads. No commit waits for a learner, so nothing else is slowed down.
 
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Work that is finished up to this much early is not held back.
+/// A transfer may be this far ahead of the rate without being delayed.
 const BURST: Duration = Duration::from_millis(100);
 
-/// Bytes a second, over all groups of one broker.
+/// A byte rate limit shared by all groups of one broker.
 #[derive(Debug, Default)]
 pub struct Throttle {
-    /// 0: as fast as it goes.
+    /// Bytes per second; 0 means unlimited.
     rate: AtomicU64,
-    /// When all that was taken is paid for.
+    /// The time at which all bytes so far conform to the rate.
     paid: Mutex<Option<Instant>>,
 }
 
 impl Throttle {
-    /// `None`: as fast as it goes.
+    /// `None` means unlimited.
     pub fn set_rate(&self, bytes_per_second: Option<u64>) {
         self.rate
             .store(bytes_per_second.unwrap_or(0), Ordering::Relaxed);
@@ -31,14 +31,15 @@ impl Throttle {
         self.rate.load(Ordering::Relaxed) > 0
     }
 
-    /// Waits until `bytes` that have come keep to the rate.
+    /// Accounts for `bytes`, and waits until they conform to the rate.
     pub async fn take(&self, bytes: usize) {
         if let Some(due) = self.due(bytes, Instant::now()) {
             tokio::time::sleep_until(due).await;
         }
     }
 
-    /// When `bytes` that came at `now` keep to the rate; none when they do already.
+    /// Accounts for `bytes` at `now`. Returns when they conform to the rate, or `None` if they
+    /// already do.
     pub fn due(&self, bytes: usize, now: Instant) -> Option<Instant> {
         let rate = self.rate.load(Ordering::Relaxed);
         if rate == 0 || bytes == 0 {
@@ -64,11 +65,11 @@ mod tests {
         assert_eq!(throttle.due(1 << 30, start), None, "no rate, no wait");
         throttle.set_rate(Some(1_000_000));
         assert_eq!(throttle.due(100_000, start), None, "a burst");
-        // Several at the same time wait for each other.
+        // Concurrent transfers share the rate.
         assert_eq!(throttle.due(100_000, start), Some(after(100)));
         assert_eq!(throttle.due(1_000_000, start), Some(after(1100)));
         assert_eq!(throttle.due(100_000, after(1150)), Some(after(1200)));
-        // Silence is not saved up.
+        // Idle time earns no credit.
         assert_eq!(throttle.due(100_000, after(60_000)), None);
         assert_eq!(throttle.due(1_000_000, after(60_000)), Some(after(61_000)));
         throttle.set_rate(None);

@@ -2,11 +2,11 @@
 
 use super::survey::Bounds;
 
-/// The lowest index that a confirmed leader has named as the end of its log.
+/// The lowest index that a confirmed leader has reported as the end of its log.
 ///
 /// Each such index is an upper bound of the entries that were committed before the loss. A leader's
-/// last entries may be truncated later, and an idle partition then never reaches the index that it
-/// named, so a lower one from its successor replaces it.
+/// last entries may be truncated later, and an idle partition then never reaches the reported
+/// index, so a lower one from its successor replaces it.
 #[derive(Debug, Clone, Copy, Default, Hash)]
 pub struct Barrier(Option<u64>);
 

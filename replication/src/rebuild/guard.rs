@@ -1,4 +1,4 @@
-//! Which Raft requests a replica may take part in, given what it may have forgotten.
+//! Which Raft requests a replica may handle, given the state that it may have lost.
 
 use super::survey::Bounds;
 use crate::types::{LogId, log_id_from_proto};
@@ -7,14 +7,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tidelog_proto::peer::{self as wire, message::Body};
 use tokio::time::Instant;
 
-/// How far a replica is on its way to being an ordinary member.
+/// A replica's progress towards being an ordinary member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Phase {
-    /// Added to its group, and does not know its floor yet (`join.rs`). Takes part in nothing.
+    /// Added to its group, and does not know its floor yet (`join.rs`). Rejects all requests.
     New,
     /// Follows leaders from the floor's term on. Votes once its log has reached the floor.
     Joining(LogId),
-    /// Has lost its votes and entries. Takes part in nothing.
+    /// Has lost its votes and entries. Rejects all requests.
     Lost,
     /// Follows leaders and votes for candidates within the bounds that the other replicas reported.
     CatchingUp(Bounds),
@@ -141,7 +141,7 @@ impl Guard {
         self.phase().is_joining()
     }
 
-    /// The group was formed without this replica.
+    /// Records that the group was bootstrapped without this replica.
     pub fn join(&self) {
         let mut phase = self.phase.lock();
         if *phase == Phase::Whole {
@@ -149,7 +149,7 @@ impl Guard {
         }
     }
 
-    /// The replica refuses all requests until [`Guard::stay`].
+    /// Makes the replica reject all requests until [`Guard::cancel_leave`].
     pub fn leave(&self) {
         self.leaving.store(true, Ordering::Release);
     }

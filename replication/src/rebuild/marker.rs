@@ -22,7 +22,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 pub struct Rebuild {
     marker: PathBuf,
     active: AtomicBool,
-    /// Every replica the metadata gives this broker has been opened.
+    /// Every replica that the metadata assigns to this broker has been opened.
     all_open: AtomicBool,
 }
 
@@ -74,10 +74,10 @@ impl Rebuild {
     }
 }
 
-/// Marks the rebuild and sets the damaged journal aside.
+/// Writes the marker and moves the corrupt journal aside.
 ///
 /// # Errors
-/// When the data folder cannot be written.
+/// Fails if the data directory cannot be written.
 pub fn begin(data_dir: &Path, damage: &str) -> Result<(), ReplicationError> {
     let aside = data_dir.join(format!("journal.damaged-{}", std::process::id()));
     let write = || -> io::Result<()> {
@@ -94,11 +94,11 @@ pub fn begin(data_dir: &Path, damage: &str) -> Result<(), ReplicationError> {
         File::open(data_dir)?.sync_all()
     };
     write().map_err(|e| {
-        ReplicationError::Refused(format!("cannot set the damaged journal aside: {e}"))
+        ReplicationError::Refused(format!("cannot move the corrupt journal aside: {e}"))
     })?;
     tracing::error!(
-        "the journal is damaged ({damage}): it is now {}, and every replica of this broker is \
-         rebuilt from its peers; all of them have to be up for that",
+        "the journal is corrupt ({damage}): it was moved to {}, and every replica on this \
+         broker will be rebuilt from its peers, all of which must be running",
         aside.display()
     );
     Ok(())
@@ -128,7 +128,10 @@ pub async fn watch_end(shared: Arc<NodeShared>, mut stop: watch::Receiver<bool>)
         match shared.rebuild.end() {
             Ok(()) => tracing::info!("all replicas are rebuilt"),
             Err(error) => {
-                tracing::error!("cannot end the rebuild; the next start repeats it: {error}");
+                tracing::error!(
+                    "cannot remove the rebuild marker; the next start repeats the rebuild: \
+                     {error}"
+                );
                 return;
             }
         }
@@ -200,7 +203,7 @@ mod tests {
         log.save_vote(vote, Box::new(|| {}));
         assert!(log.sync());
         journal.close();
-        // Outdated metadata may still call the replica a founder.
+        // Outdated metadata may still list the replica as an initial voter.
         for members in [added, members(&[1, 2, 3], &[1, 2, 3])] {
             let (journal, log) = open(dir.path());
             let phase = rebuild.phase(PARTITION, ME, &members, &log);

@@ -1,21 +1,21 @@
-//! Replicas that may have forgotten votes and entries: those of a broker whose journal was corrupt,
-//! and those that are added to a partition (`join`). A [`Guard`] restricts them until they are safe.
+//! Replicas that may have lost votes and entries: those of a broker whose journal was corrupt, and
+//! those added to a partition (`join`). A [`Guard`] restricts them until they are safe.
 //!
-//! A replica that has lost its state must not break a promise that it may have made: it must not vote
-//! for a candidate that lacks an entry it acknowledged, nor acknowledge a leader after having voted in
-//! a later term. For each group:
+//! A replica that has lost its state must honour any promise that it may have made: it must not
+//! vote for a candidate that lacks an entry it acknowledged, nor acknowledge a leader after having
+//! voted in a later term. For each group:
 //!
-//! 1. It asks every other member for its term and the end of its log (`survey`). The candidate that it
-//!    voted for may be any of them, and has that term. From then on it refuses leaders of earlier
-//!    terms.
-//! 2. It follows the leader like an empty replica. If there is no leader, because a majority needs this
-//!    replica's vote, it votes for a candidate of a later term whose log is at least as long as the
-//!    longest that was reported. Every entry that it helped to commit is on another voter, and so in
-//!    the longest log. It campaigns by the same rule, because after an interrupted rebuild its own log
-//!    may be the longest.
-//! 3. A leader confirms its leadership with a majority and names the end of its log. By leader
-//!    completeness that log has every entry that this replica helped to commit. Once the replica has
-//!    applied that many entries, it is an ordinary member again.
+//! 1. It asks every other member for its term and the end of its log (`survey`). The candidate that
+//!    it voted for may be any of them, and has that term. From then on it rejects leaders of
+//!    earlier terms.
+//! 2. It follows the leader like an empty replica. If there is no leader, because a majority needs
+//!    this replica's vote, it votes for a candidate of a later term whose log is at least as long
+//!    as the longest that was reported. Every entry that it helped to commit is on another voter,
+//!    and so in the longest log. It campaigns by the same rule, because after an interrupted
+//!    rebuild its own log may be the longest.
+//! 3. A leader confirms its leadership with a majority and reports the end of its log. By leader
+//!    completeness that log has every entry that this replica helped to commit. Once the replica
+//!    has applied that many entries, it is an ordinary member again.
 
 mod barrier;
 mod guard;
@@ -46,10 +46,11 @@ use tokio::time::{Instant, sleep};
 
 const SURVEY_PAUSE: Duration = Duration::from_millis(20);
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
-/// Responses are requested again after this: memberships change, and a leader's probe can be lost.
+/// Requests are repeated at this interval, because memberships change and a leader's probe can be
+/// lost.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Takes a replica that is new or lost through the steps that let it take part.
+/// Takes a new or lost replica through the steps that make it an ordinary member.
 pub async fn run(shared: Arc<NodeShared>, group: Arc<Group>, mut stop: watch::Receiver<bool>) {
     let steps = async {
         if group.guard.phase() == guard::Phase::New {
@@ -106,7 +107,8 @@ impl<'a> Rebuilding<'a> {
         }
     }
 
-    /// Asks the members that have not responded in this round, or all of them with `refresh`.
+    /// Requests the state of the members that have not responded in this round, or of all with
+    /// `refresh`.
     async fn ask_members(&mut self, refresh: bool) -> Option<survey::Conclusion> {
         let known = self.group.replicas();
         for member in self.survey.required(&known) {
@@ -120,7 +122,7 @@ impl<'a> Rebuilding<'a> {
         self.survey.conclude(&self.group.replicas())
     }
 
-    /// At most the first entry was lost, of a group that was being formed.
+    /// Handles a group that was still bootstrapping, so that at most its first entry was lost.
     fn form(&self) {
         self.group.guard.enter(guard::Phase::Whole);
         if self.group.first_founder() == Some(self.shared.transport.identity.broker) {

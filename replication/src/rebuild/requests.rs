@@ -12,7 +12,7 @@ use tokio::time::Instant;
 const REQUEST_LIMIT: Duration = Duration::from_secs(5);
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Asks for the state of the replica on `broker`. If that replica leads, it discards this replica's
+/// Requests the state of the replica on `broker`. If that replica leads, it discards this replica's
 /// acknowledgements and probes it again.
 pub async fn ask_state(
     shared: &NodeShared,

@@ -11,11 +11,11 @@ use tidelog_proto::peer as wire;
 /// One replica's response to `RebuildState`.
 #[derive(Debug, Clone, Default, Hash)]
 pub struct ReplicaState {
-    /// The greatest term that it has voted in or seen.
+    /// The highest term that the replica has voted in or seen.
     pub term: u64,
     /// The last entry of its log. The outer `None` is from builds that do not report it.
     pub last: Option<Option<LogId>>,
-    /// It has never been part of a formed group.
+    /// The replica has never been part of a bootstrapped group.
     pub is_empty: bool,
     /// It is not a voter.
     pub is_learner: bool,
@@ -85,7 +85,7 @@ impl ReplicaState {
     }
 }
 
-/// Upper bounds of what a lost replica may have promised.
+/// Upper bounds on what a lost replica may have promised.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Bounds {
     /// It has voted in no later term.
@@ -129,15 +129,15 @@ pub enum Conclusion {
     TooFewIntact,
 }
 
-/// Where the replicas come from that a survey starts with.
+/// The source of the replica list that a survey starts with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Known {
     /// `seed.brokers`, for the metadata group. A seed may have left the cluster, so the responses
     /// replace the list. They lead to the current members: every change is on a majority of the
     /// voters before it, and those never delete their replicas.
     Seeds,
-    /// The metadata, for a partition. All must respond, because replicas that were removed have
-    /// forgotten their successors.
+    /// The metadata, for a partition. All must respond, because removed replicas have no record of
+    /// their successors.
     Replicas,
 }
 
@@ -193,16 +193,16 @@ impl Survey {
             .collect()
     }
 
-    /// Whether the leader of the latest term has responded, and has committed an entry of its own. A
-    /// learner cannot be elected by a promotion that this leader lacks: a majority has that entry, and
-    /// refuses the learner's older log.
+    /// Whether the leader of the latest term has responded, and has committed an entry of its own.
+    /// A learner cannot be elected by a promotion that this leader lacks: a majority has that
+    /// entry, and rejects the learner's older log.
     fn has_established_leader(&self) -> bool {
         let states = || self.responses.values();
         let latest = states().map(|state| state.term).max();
         states().any(|state| state.is_established_leader && Some(state.term) == latest)
     }
 
-    /// The replicas that must respond. `known` are those that the metadata or the settings name.
+    /// The replicas that must respond. `known` are those listed in the metadata or the settings.
     pub fn required(&self, known: &[BrokerId]) -> BTreeSet<BrokerId> {
         let memberships = self.memberships();
         let needs_learners = !self.has_established_leader();
@@ -250,8 +250,8 @@ impl Survey {
         })
     }
 
-    /// Whether every majority includes a replica that has kept its state, where others than this one
-    /// are lost too.
+    /// Whether every majority includes a replica with intact state, in case other replicas are lost
+    /// too.
     fn every_majority_is_intact(&self) -> bool {
         if self.responses.values().all(|state| !state.is_lost) {
             return true;
@@ -271,7 +271,7 @@ mod tests {
         ids.iter().copied().map(BrokerId).collect()
     }
 
-    /// A voter in `term` with a log up to `index`, whose membership is in entry `named`.
+    /// A voter in `term` with a log up to `index`, whose membership is in entry `config_index`.
     fn state(term: u64, index: u64, named: u64, voters: &[i32]) -> ReplicaState {
         let members = Membership::of_voters(ids(voters).into_iter().collect());
         let state = ReplicaState {

@@ -1,10 +1,10 @@
-//! Messages of all groups between two brokers: one gRPC stream each way, and beside it a plain
-//! connection ([`bulk`]) for what carries batches.
+//! Carries the messages of all groups between two brokers: one gRPC stream in each direction, plus
+//! a raw connection ([`bulk`]) for messages with batches.
 //!
-//! [`Peer`] is the outgoing side to one broker: queues, requests waiting for replies, and the task
-//! that keeps the connections. [`server`] is the incoming side, [`refusals`] notices that this
-//! broker is not welcome, [`secure`] encrypts both kinds of connections. The rest of the crate knows
-//! only [`Transport`], [`Handler`] and [`ReplyTo`], so the wire could be another one.
+//! [`Peer`] is the outgoing side to one broker: its queues, pending requests, and the task that
+//! maintains the connections. [`server`] is the incoming side, [`rejections`] detects that the
+//! cluster rejects this broker, and [`tls`] encrypts both kinds of connection. The rest of the
+//! crate uses only [`Transport`], [`Handler`] and [`ReplyTo`], so the wire protocol is replaceable.
 
 mod bulk;
 mod outbox;
@@ -35,41 +35,41 @@ use tidelog_proto::peer::{self as wire, message::Body};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// Version of the peer protocol this build speaks.
+/// Version of the peer protocol that this build uses.
 pub const PROTOCOL_VERSION: u32 = 1;
-/// Largest envelope: many small messages, or one large record batch.
+/// Maximum envelope size: many small messages, or one large record batch.
 const ENVELOPE_BYTES: usize = 1024 * 1024;
 const WINDOW_BYTES: u32 = 8 * 1024 * 1024;
 /// Larger than any record batch that `message.max.bytes` can allow.
 const MESSAGE_BYTES_MAX: usize = 1 << 30;
 
-/// Receives what peers send and what becomes of them.
+/// Receives peers' messages and connection events.
 pub trait Handler: Send + Sync + 'static {
-    /// Called in the order the peer sent; must not wait.
+    /// Called in the order in which the peer sent the messages. Must not block.
     fn handle(&self, from: BrokerId, group: u64, body: Body, to: ReplyTo);
-    /// The reply to what [`Peer::send_raft`] has sent. Must not wait.
+    /// Receives the response to a request sent with [`Peer::send_raft`]. Must not block.
     fn answered(&self, from: BrokerId, group: u64, request: u64, body: &Body);
-    /// These groups were refused room to the peer, and there is some again.
+    /// The send queue to the peer has space again for these groups, which found it full.
     fn has_room(&self, peer: BrokerId, groups: Vec<u64>);
-    /// A stream to the peer is up: it can be written to.
+    /// A stream to the peer is open for writing.
     fn connected(&self, peer: BrokerId);
-    /// The peer is suspected dead: silent for too long, or it refuses connections.
+    /// The peer is suspected dead: it has been unresponsive for too long, or refuses connections.
     fn suspected(&self, peer: BrokerId);
 }
 
-/// Who this broker is, as it introduces itself.
+/// The identity that this broker presents to peers.
 #[derive(Debug, Clone)]
 pub struct Identity {
     pub broker: BrokerId,
     pub incarnation: u128,
     pub seeds: String,
-    /// `HOST:PORT` at which the others reach it.
+    /// `HOST:PORT` advertised to peers.
     pub address: String,
-    /// Newest `metadata.version` its build knows.
+    /// Newest `metadata.version` that this build supports.
     pub metadata_version: u32,
 }
 
-/// Why a hello is not accepted.
+/// Why a hello is rejected.
 #[derive(Debug)]
 pub struct HelloRefused {
     pub kind: Kind,
@@ -89,20 +89,20 @@ pub struct Transport {
     pub timing: Timing,
     pub host: Host,
     started: Instant,
-    /// The same moment since 1970.
+    /// `started` as time since the Unix epoch.
     started_at: Duration,
     peers: RwLock<HashMap<BrokerId, Arc<Peer>>>,
     expected: RwLock<HashMap<BrokerId, u128>>,
     /// Brokers that were unregistered.
     unregistered: RwLock<BTreeSet<BrokerId>>,
-    /// The cluster this broker's data belong to; empty until it has joined one.
+    /// The cluster that this broker's data belongs to; empty until it has joined one.
     cluster: RwLock<String>,
     elsewhere: AtomicBool,
-    /// The `metadata.version` in use.
+    /// The active `metadata.version`.
     required_version: AtomicU32,
     refusals: Refusals,
     door: Door,
-    /// Holds back what learners copy.
+    /// Limits the replication rate of learners.
     pub throttle: Throttle,
     pub leases: BrokerLeases,
     pub interruptions: Interruptions,
@@ -110,13 +110,13 @@ pub struct Transport {
     pub bytes_out: AtomicU64,
 }
 
-/// Whether `ID@HOST:PORT,...` names a broker.
+/// Whether the list `ID@HOST:PORT,...` includes the broker.
 fn is_named(id: BrokerId, seeds: &str) -> bool {
     let named = seeds.split(',').filter_map(|seed| seed.split_once('@'));
     named.into_iter().any(|(named, _)| named == id.to_string())
 }
 
-/// Newest `metadata.version` that a peer's build knows; the first ones did not say.
+/// Newest `metadata.version` that a peer supports. The earliest builds do not report it.
 pub(crate) fn known_version(hello: &wire::Hello) -> u32 {
     hello.metadata_version.max(1)
 }
@@ -151,7 +151,7 @@ impl Transport {
         })
     }
 
-    /// Starts keeping a connection to `address`, or moves it there.
+    /// Starts maintaining a connection to the peer at `address`, or updates its address.
     pub fn set_peer(self: &Arc<Self>, id: BrokerId, address: &str, handler: &Arc<dyn Handler>) {
         if id == self.identity.broker {
             return;
@@ -174,29 +174,29 @@ impl Transport {
         self.peers.read().values().cloned().collect()
     }
 
-    /// From now on only this incarnation of `id` is spoken to.
+    /// Accepts only this incarnation of `id` from now on.
     pub fn expect_incarnation(&self, id: BrokerId, incarnation: u128) {
         self.expected.write().insert(id, incarnation);
     }
 
-    /// From now on these are not spoken to.
+    /// Rejects these brokers from now on.
     pub fn refuse(&self, unregistered: &BTreeSet<BrokerId>) {
         if *self.unregistered.read() != *unregistered {
             self.unregistered.write().clone_from(unregistered);
         }
     }
 
-    /// Names hosts, and `*.DOMAIN` for those of a domain, from which brokers may join.
+    /// Sets the hosts from which brokers may join. `*.DOMAIN` matches the hosts of a domain.
     pub fn set_joining(&self, hosts: Vec<String>) {
         self.door.set_joining(hosts);
     }
 
-    /// From now on brokers whose builds do not know this `metadata.version` are not spoken to.
+    /// Rejects brokers that do not support this `metadata.version` from now on.
     pub fn require_metadata_version(&self, version: u32) {
         self.required_version.fetch_max(version, Ordering::AcqRel);
     }
 
-    /// Names the cluster this broker's data belong to.
+    /// Sets the id of the cluster that this broker's data belongs to.
     pub fn set_cluster(&self, cluster: &str) {
         cluster.clone_into(&mut self.cluster.write());
     }
@@ -206,7 +206,7 @@ impl Transport {
         self.cluster.read().is_empty()
     }
 
-    /// Set once so many others refuse this broker that it is the one that is wrong.
+    /// Set once so many peers reject this broker that the fault must be its own.
     pub fn unwelcome(&self) -> watch::Receiver<Option<String>> {
         self.refusals.verdict()
     }
@@ -223,7 +223,7 @@ impl Transport {
         }
     }
 
-    /// Why a hello cannot be accepted, if it cannot.
+    /// Validates a peer's hello and returns its broker id.
     pub(crate) fn check_hello(&self, hello: &wire::Hello) -> Result<BrokerId, HelloRefused> {
         let id = BrokerId(hello.broker);
         let other = |reason: String| HelloRefused {
@@ -232,7 +232,8 @@ impl Transport {
         };
         if hello.version != PROTOCOL_VERSION {
             return Err(other(format!(
-                "broker {id} speaks peer protocol {}, this broker {PROTOCOL_VERSION}",
+                "broker {id} uses peer protocol version {}, but this broker uses \
+                 {PROTOCOL_VERSION}",
                 hello.version
             )));
         }
@@ -245,19 +246,20 @@ impl Transport {
             return Err(HelloRefused {
                 kind: Kind::OtherCluster,
                 reason: format!(
-                    "the data of broker {id} belong to cluster {}, those of broker {} to cluster {cluster}",
+                    "the data of broker {id} belongs to cluster {}, but the data of broker {} \
+                     belongs to cluster {cluster}",
                     hello.cluster, self.identity.broker
                 ),
             });
         }
-        // The lists must agree, or a cluster might be formed twice. A broker that is not in its own
-        // list forms nothing: it joins, and so it may have another.
+        // The lists must agree, or a cluster could be bootstrapped twice. A broker that is not in
+        // its own list only joins, so its list may differ.
         let (ours, theirs) = (&self.identity.seeds, &hello.seeds);
         let settled = !is_named(id, theirs) || !is_named(self.identity.broker, ours);
         if !settled && !theirs.is_empty() && !ours.is_empty() && theirs != ours {
             return Err(other(format!(
-                "seed.brokers differ: broker {id} has \"{theirs}\", broker {} has \"{ours}\"; a \
-                 broker that is to join a cluster is not named in its own list",
+                "seed.brokers differ: broker {id} has \"{theirs}\", broker {} has \"{ours}\"; \
+                 a broker that joins an existing cluster must not list itself",
                 self.identity.broker
             )));
         }
@@ -275,8 +277,9 @@ impl Transport {
             return Err(HelloRefused {
                 kind: Kind::TooOld,
                 reason: format!(
-                    "broker {id} runs a build that knows metadata.version {known} at most, and the \
-                     cluster is at {required}: start it with the build of the other brokers"
+                    "broker {id} runs a build that supports metadata.version {known} at most, \
+                     and the cluster is at {required}: upgrade it to the build of the other \
+                     brokers"
                 ),
             });
         }
@@ -287,8 +290,8 @@ impl Transport {
             return Err(HelloRefused {
                 kind: Kind::LostData,
                 reason: format!(
-                    "broker {id} has lost its data folder since it registered; it may not come \
-                     back under the same id"
+                    "broker {id} has lost its data directory since it registered; it cannot \
+                     rejoin with the same id"
                 ),
             });
         }
@@ -302,16 +305,15 @@ impl Transport {
         Ok(id)
     }
 
-    /// Whether another broker belonged to a cluster already while this one did not: there is
-    /// nothing to be formed any more.
+    /// Whether a peer already belonged to a cluster while this broker did not, so that it must not
+    /// bootstrap one.
     pub fn cluster_exists(&self) -> bool {
         self.elsewhere.load(Ordering::Acquire)
     }
 
-    /// The next moment for something that is done every `period`. All that is due at the same
-    /// moments wakes the process once: of a broker at rest that is most of what it costs. The
-    /// moments are those of the clock on the wall, so that what brokers tell one another comes
-    /// while they are awake; nothing else depends on it.
+    /// The next tick of a task that runs every `period`. Aligned ticks wake the process only once,
+    /// and wake-ups are most of an idle broker's cost. Ticks are aligned to the wall clock, so that
+    /// peers' messages arrive while the broker is awake; nothing else depends on that.
     pub(crate) fn next_beat(&self, period: Duration) -> Instant {
         let now = Instant::now();
         let wall_clock = self.started_at + (now - self.started);
@@ -320,24 +322,24 @@ impl Transport {
         now + Duration::from_nanos(left as u64)
     }
 
-    /// When this transport was made, as the first of what a broker starts.
+    /// When this transport was created, which is the first step of a broker's startup.
     pub(crate) fn started(&self) -> Instant {
         self.started
     }
 
-    /// Milliseconds since this transport was made.
+    /// Milliseconds since this transport was created.
     pub(crate) fn now_ms(&self) -> u64 {
         self.started.elapsed().as_millis() as u64
     }
 
-    /// Notes that something came from `id`.
+    /// Records that a message arrived from `id`.
     pub(crate) fn heard(&self, id: BrokerId) {
         if let Some(peer) = self.peers.read().get(&id) {
             peer.heard(self.now_ms());
         }
     }
 
-    /// Peers heard of within the suspicion time.
+    /// Whether `id` is this broker, or a peer heard from within the suspicion timeout.
     pub fn is_alive(&self, id: BrokerId) -> bool {
         id == self.identity.broker || self.peers.read().get(&id).is_some_and(|p| p.is_alive())
     }
@@ -346,7 +348,7 @@ impl Transport {
         id == self.identity.broker || self.peer(id).is_some_and(|peer| peer.is_connected())
     }
 
-    /// Waits until there is a connection to a broker, which may not be known yet.
+    /// Waits until there is a connection to a broker, which need not be known yet.
     pub async fn connected(&self, id: BrokerId) {
         const LOOK_INTERVAL: Duration = Duration::from_secs(1);
         loop {
@@ -357,7 +359,7 @@ impl Transport {
         }
     }
 
-    /// Alive, and not about to stop.
+    /// Whether the broker is alive and not shutting down.
     pub fn is_staying(&self, id: BrokerId) -> bool {
         self.is_alive(id) && !self.peers.read().get(&id).is_some_and(|p| p.is_stopping())
     }
@@ -370,7 +372,7 @@ impl Transport {
         self.bytes_out.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
-    /// Ends all connections.
+    /// Closes all connections.
     pub fn close(&self) {
         for peer in self.peers() {
             peer.close();
@@ -401,7 +403,7 @@ mod tests {
     fn builds_that_do_not_know_the_version_in_use_are_refused() {
         let here = transport(1, 3);
         let older = transport(2, 2).hello();
-        // From before hellos had it.
+        // A build from before hellos carried the version.
         let oldest = wire::Hello {
             metadata_version: 0,
             ..older.clone()
@@ -417,7 +419,7 @@ mod tests {
         let refused = here.check_hello(&oldest).expect_err("too old");
         assert_eq!(refused.kind, Kind::TooOld);
         here.require_metadata_version(3);
-        // It never goes down.
+        // The required version never decreases.
         here.require_metadata_version(1);
         let refused = here.check_hello(&older).expect_err("too old");
         assert_eq!(refused.kind, Kind::TooOld);
@@ -435,7 +437,7 @@ mod tests {
             version: PROTOCOL_VERSION + 1,
             ..transport(2, 1).hello()
         };
-        let refused = here.check_hello(&hello).expect_err("not known");
+        let refused = here.check_hello(&hello).expect_err("an unknown version");
         assert!(
             refused.reason.contains("peer protocol"),
             "{}",

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 const FOUNDERS: i32 = 3;
 const NODES: i32 = 5;
 
-/// A generator of numbers that are the same in every run.
+/// A deterministic random number generator.
 pub struct Numbers(pub u64);
 
 impl Numbers {
@@ -43,15 +43,16 @@ pub struct Cluster {
     numbers: Numbers,
     now: Instant,
     nodes: BTreeMap<BrokerId, Node>,
-    /// By who has called and who was: what is asked and answered on that connection, if it is up.
+    /// The request and response queues of each open connection, keyed by caller and callee.
     calls: BTreeMap<(BrokerId, BrokerId), [VecDeque<Packet>; 2]>,
-    /// Copies that are under way.
+    /// Snapshots being installed.
     copies: Vec<(BrokerId, CopyOf)>,
-    /// What was applied anywhere.
+    /// The entries applied on any node.
     truth: Vec<RaftEntry>,
-    /// Who has led in a term.
+    /// The leader of each term.
     leaders: BTreeMap<u64, BrokerId>,
-    /// How much was applied anywhere when a node crashed last, and the greatest term then.
+    /// For each node, the number of entries applied anywhere and the highest term at its last
+    /// crash.
     missed: BTreeMap<BrokerId, (u64, u64)>,
     proposed: i64,
     shows: bool,
@@ -98,7 +99,7 @@ impl Cluster {
         BrokerId(1 + self.numbers.below(NODES as u64) as i32)
     }
 
-    /// Has a node do something, and carries out what it wants of others.
+    /// Runs an action on a node, routes its messages and checks the invariants.
     fn with(&mut self, id: BrokerId, act: impl FnOnce(&mut Node, Instant)) {
         let now = self.now;
         let calls = &self.calls;
@@ -139,8 +140,8 @@ impl Cluster {
         self.check_abreast(id);
     }
 
-    /// One that is abreast has all of earlier terms, and all from before its start, unless its
-    /// leader was replaced by then.
+    /// A caught-up follower has all entries of earlier terms, and all from before its restart
+    /// unless its leader had been replaced by then.
     fn check_abreast(&self, id: BrokerId) {
         let Node { raft, hands, .. } = &self.nodes[&id];
         let applied = end_of(hands.applied);
@@ -162,7 +163,7 @@ impl Cluster {
                 Some(known) => assert_eq!(
                     (known.log_id, format!("{:?}", known.payload)),
                     (entry.log_id, format!("{:?}", entry.payload)),
-                    "node {id} has applied something else"
+                    "node {id} has applied a different entry"
                 ),
                 None => {
                     assert_eq!(at, self.truth.len());
@@ -172,7 +173,7 @@ impl Cluster {
         }
     }
 
-    /// While a leader counts on its followers, nobody else leads.
+    /// While a leader holds its lease, no later leader exists.
     fn check_leases(&self) {
         for (id, node) in &self.nodes {
             let leases = node.hands.leases.as_ref().expect("leases");
@@ -184,13 +185,13 @@ impl Cluster {
                 .any(|other| other.raft.leads() && other.raft.term() > node.raft.term());
             assert!(
                 !counts || !later,
-                "{id} counts on its followers, and another leads"
+                "{id} holds a lease while a later leader exists"
             );
         }
     }
 
-    /// Whether a node may vote, and stand: what it is told by others when it was started lately is
-    /// not the core's business, nor what one may do that came later.
+    /// Whether a node may vote and campaign. Models the restrictions on restarted and added
+    /// replicas, which are enforced outside the core.
     fn may_vote(&self, id: BrokerId) -> bool {
         let node = &self.nodes[&id];
         let may = node.is_founder || node.raft.members().is_voter(id);
@@ -288,7 +289,8 @@ impl Cluster {
         });
     }
 
-    /// Moves the group towards other members, as far as all that are to vote know of it.
+    /// Takes one step of a membership change, once all future voters have the current
+    /// configuration.
     fn change_members(&mut self, id: BrokerId) {
         let (one, other) = (self.any(), self.any());
         let raft = &self.nodes[&id].raft;
@@ -369,7 +371,7 @@ impl Cluster {
         }
     }
 
-    /// Ends all trouble: the group has to go on, and everybody to get everything.
+    /// Heals all faults, then checks that the group commits again and that every member catches up.
     pub fn mend(&mut self) {
         self.connect_all();
         let before = self.proposed;
@@ -390,20 +392,20 @@ impl Cluster {
                     }
                 }
             }
-            // Nobody stands for long: one after another, as elections do.
+            // Candidates campaign one after another, as in real elections.
             let leader = self.nodes.iter().filter(|(_, node)| node.raft.leads());
             let leader = leader
                 .max_by_key(|(_, node)| node.raft.term())
                 .map(|(id, _)| *id);
             let next = BrokerId(1 + (round / 3) % NODES);
-            // Leaders tell everybody of themselves.
+            // Leaders announce themselves to all brokers.
             let follows = self.nodes[&next].raft.leader();
             let is_lost = follows.is_none_or(|leader| !self.nodes[&leader].raft.leads());
             if is_lost && round % 3 == 0 && self.may_vote(next) {
                 self.with(next, |node, now| node.raft.ask_around(now, &mut node.hands));
             }
             match leader {
-                // What it hands over has to be taken.
+                // A started leader transfer must complete.
                 Some(leader) if self.nodes[&leader].raft.gives_up() => {
                     self.with(leader, |node, _| node.raft.hand_over(next, &mut node.hands));
                 }
@@ -416,7 +418,7 @@ impl Cluster {
                     }
                 }
                 None => {
-                    // It may have been lost before anybody had it.
+                    // The first entry may have been lost before it was replicated.
                     let founders: Vec<BrokerId> = (1..=FOUNDERS).map(BrokerId).collect();
                     self.with(founders[0], |node, _| {
                         node.raft.form(&founders, &mut node.hands);
@@ -428,13 +430,13 @@ impl Cluster {
         let has_last = |e: &RaftEntry| format!("{:?}", e.payload) == format!("{last:?}");
         assert!(
             self.proposed >= before + 5 && self.truth.iter().any(has_last),
-            "the group does not go on"
+            "the group makes no progress"
         );
         let leader = self.nodes.values().find(|node| node.raft.leads());
         let members = leader.expect("a leader").raft.members().nodes.clone();
         for (id, node) in self.nodes.iter().filter(|(id, _)| members.contains(id)) {
             let has = node.hands.applied.map_or(0, |last| last.index + 1);
-            assert_eq!(has, self.truth.len() as u64, "node {id} lacks something");
+            assert_eq!(has, self.truth.len() as u64, "node {id} is missing entries");
             assert!(node.is_synced());
             assert!(node.raft.leads() || node.raft.is_abreast(has), "node {id}");
         }

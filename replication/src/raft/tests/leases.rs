@@ -1,4 +1,4 @@
-//! A follower's part in the lease between two brokers.
+//! The follower's side of the broker lease.
 
 use super::super::{Answer, Append, Ballot, LEASE};
 use super::node::{Effect, Node};

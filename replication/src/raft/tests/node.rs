@@ -1,4 +1,4 @@
-//! One replica: a core, what it keeps in memory, and a disk that is behind.
+//! One test replica: a Raft core, its in-memory log and a lagging disk.
 
 use super::super::members::{GroupMembership, Memberships};
 use super::super::{Answer, Ask, CopyOf, Outside, Raft, Sent, Terms};
@@ -9,20 +9,20 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// Where an answer goes: to whom, and to which of its requests.
+/// The address of a response: the requester and its request id.
 pub type To = (BrokerId, u64);
 
-/// What is written to a disk.
+/// A write to the disk.
 #[derive(Debug, Clone)]
 pub enum Record {
     Vote(Vote),
     Entries(Vec<RaftEntry>),
     Truncate(u64),
-    /// All up to there is in the state.
+    /// The state that includes all entries up to its last.
     Checkpoint(CopyOf),
 }
 
-/// What a core has others do.
+/// An outgoing message.
 #[derive(Clone)]
 pub enum Effect {
     Ask(BrokerId, u64, Ask),
@@ -30,7 +30,7 @@ pub enum Effect {
     Answer(To, Answer),
 }
 
-/// What a replica finds after a crash.
+/// The durable state, which survives a crash.
 #[derive(Clone, Default)]
 pub struct Stored {
     pub vote: Option<Vote>,
@@ -75,21 +75,21 @@ pub fn membership_in(entry: &RaftEntry) -> Option<GroupMembership> {
     })
 }
 
-/// The parts of a replica that its core acts through.
+/// The I/O implementation for a test replica's core.
 #[derive(Clone)]
 pub struct Hands {
     me: BrokerId,
     pub durable: Stored,
     /// Writes that are not durable yet, with their numbers; 0 where the core expects no completion.
     pub unsynced: VecDeque<(u64, Record)>,
-    /// From the first entry on that is in memory.
+    /// The entries in memory.
     pub log: Vec<RaftEntry>,
     /// Entries per message.
     pub batch: usize,
-    /// Who can be reached.
+    /// The reachable peers.
     pub reached: Vec<BrokerId>,
     pub effects: Vec<Effect>,
-    /// What is applied, and the members by it.
+    /// The last applied entry, and the configuration as of that entry.
     pub applied: Option<LogId>,
     pub members: GroupMembership,
     pub leases: Option<Arc<BrokerLeases>>,
@@ -108,7 +108,7 @@ impl Node {
         Node::start(me, Stored::default(), now, is_founder)
     }
 
-    /// Starts again with what the disk has: `kept` of what was not synced.
+    /// Restarts from the durable state. `kept` chooses how many unsynced writes survive.
     pub fn crash(self, now: Instant, kept: impl FnOnce(usize) -> usize) -> Node {
         let mut hands = self.hands;
         let kept = kept(hands.unsynced.len());
@@ -149,7 +149,7 @@ impl Node {
         }
     }
 
-    /// So many more writes are durable.
+    /// Makes up to `writes` more writes durable.
     pub fn sync(&mut self, now: Instant, writes: usize) {
         let hands = &mut self.hands;
         let mut written = 0;
@@ -174,7 +174,7 @@ impl Node {
         }
     }
 
-    /// Has what a leader offered: applied, and durable.
+    /// Installs a snapshot from the leader and makes it durable.
     pub fn copied(&mut self, now: Instant, copy: CopyOf) {
         self.hands.applied = Some(copy.last);
         self.hands.members = copy.members.clone();
@@ -191,7 +191,7 @@ impl Node {
             return None;
         }
         let entry = self.hands.log.iter().find(|e| e.log_id.index == next);
-        let entry = entry.expect("what is committed is there").clone();
+        let entry = entry.expect("committed entries are in the log").clone();
         self.hands.applied = Some(entry.log_id);
         if let Some(membership) = membership_in(&entry) {
             self.hands.members = membership;
@@ -199,7 +199,7 @@ impl Node {
         Some(entry)
     }
 
-    /// Forgets all but the last `kept` of what is applied.
+    /// Purges all but the last `kept` applied entries.
     pub fn purge(&mut self, kept: u64) {
         let end = end_of(self.hands.applied).saturating_sub(kept);
         if let Some(last) = self.raft.entry_before(end) {

@@ -1,4 +1,4 @@
-//! When a replica stands for election, and when it had better not.
+//! When a replica campaigns, and when it waits.
 
 use super::super::{Answer, Ask, Ballot, LEASE};
 use super::node::{Effect, Node};
@@ -9,7 +9,7 @@ use tokio::time::Instant;
 const ME: BrokerId = BrokerId(1);
 const OTHER: BrokerId = BrokerId(2);
 
-/// One of three, of whom it reaches one.
+/// One of three voters, which can reach one other.
 fn replica(now: Instant) -> Node {
     let mut node = Node::new(ME, now, true);
     node.hands.reached = vec![OTHER];
@@ -18,7 +18,7 @@ fn replica(now: Instant) -> Node {
     node
 }
 
-/// The request of the ballot that it has sent since the last call, if it has.
+/// The id of the vote request sent since the last call, if any.
 fn asked(node: &mut Node) -> Option<u64> {
     let mut effects = std::mem::take(&mut node.hands.effects).into_iter();
     effects.find_map(|effect| match effect {
@@ -45,14 +45,15 @@ fn voted(granted: bool) -> Answer {
     }
 }
 
-/// Where its disk takes longer than its patience, it would go from term to term and never lead.
+/// Otherwise a candidate whose disk is slower than the election retry would go from term to term
+/// and never lead.
 #[test]
 fn a_candidate_waits_for_its_own_disk() {
     let now = Instant::now();
     let mut node = replica(now);
-    let question = ask(&mut node, now).expect("it asks around");
+    let question = ask(&mut node, now).expect("a pre-vote request");
     answer(&mut node, now, question, voted(true));
-    let election = asked(&mut node).expect("it stands");
+    let election = asked(&mut node).expect("a vote request");
     answer(&mut node, now, election, voted(true));
     assert_eq!(ask(&mut node, now + LEASE), None);
     node.sync(now + LEASE, 1);
@@ -74,7 +75,8 @@ fn a_voter_leaves_its_candidate_time_to_win() {
         as_heir: false,
         as_question: true,
     };
-    // One that asks for ever, as it hears no answer, must not hold the others back.
+    // A candidate that repeats its pre-vote forever, because it receives no responses, must not
+    // block the others.
     let hands = &mut node.hands;
     node.raft.asked_to_vote(now, &ballot, (OTHER, 1), hands);
     assert_eq!(node.raft.holds_back_until(), None);
@@ -82,7 +84,7 @@ fn a_voter_leaves_its_candidate_time_to_win() {
     node.raft.asked_to_vote(now, &ballot, (OTHER, 3), hands);
     assert_eq!(node.raft.holds_back_until(), Some(now + LEASE));
     let later = now + 2 * LEASE;
-    assert_eq!(ask(&mut node, later), None, "its vote has not left yet");
+    assert_eq!(ask(&mut node, later), None, "its vote is not durable yet");
     node.sync(later, 1);
     assert!(ask(&mut node, later).is_some());
 }
@@ -93,7 +95,7 @@ fn a_candidate_that_is_refused_awaits_no_votes_until_it_asks_again() {
     let mut node = replica(now);
     assert!(!node.raft.awaits_votes());
     for refusal in [voted(false), Answer::Refused("not open here")] {
-        let question = ask(&mut node, now).expect("it asks around");
+        let question = ask(&mut node, now).expect("a pre-vote request");
         assert!(node.raft.awaits_votes());
         answer(&mut node, now, question, refusal);
         assert!(!node.raft.awaits_votes());
