@@ -1,26 +1,26 @@
 //! `metadata.version`: which commands, snapshots and files the brokers of a cluster may write.
 //!
-//! | Version | From it on |
+//! | Version | Adds |
 //! |---|---|
-//! | 1 | all that the builds from before there were versions write |
-//! | 2 | feature levels, and what each broker knows of them; replicas spread over new brokers |
+//! | 1 | everything that builds without versioning write |
+//! | 2 | feature levels and each broker's supported levels; spreading replicas over new brokers |
 //! | 3 | topics whose producers begin at sequence 0 |
 //! | 4 | a journal that refers to segments |
-//! | 5 | addresses of brokers by listener; users, rules, quotas and delegation tokens |
-//! | 6 | the progress of share groups, in the logs of partitions |
+//! | 5 | broker addresses per listener; users, ACLs, quotas and delegation tokens |
+//! | 6 | share group state in partition logs |
 //!
-//! The version in use is a feature level like any other ([`super::features`]): a new cluster begins
-//! at the newest version that its builds know, an older one stays at its own until an operator
-//! raises it, which is refused until every registered broker knows it. It never goes down. Below a
-//! version nothing of it is written, so that the builds from before can be started again; from it
-//! on they are refused, by their own data folder (`broker.json` has the version), by their peers,
-//! and at their registration.
+//! The version in use is an ordinary feature level ([`super::features`]). A new cluster starts at
+//! the newest version that its builds support. An existing cluster keeps its version until an
+//! operator raises it, which is rejected until every registered broker supports it. It never
+//! decreases. Nothing of a version is written before it is in use, so older builds can be started
+//! again. Afterwards they are rejected by their own data directory (`broker.json` has the version),
+//! by their peers, and at registration.
 //!
-//! So a broker never meets what it does not know. If it does all the same, it stops: a command that
-//! some brokers skip and others apply would make two clusters of one.
+//! A broker should therefore never see a command that it does not support. If it does, it stops:
+//! the metadata would diverge if some brokers skipped a command that others apply.
 //!
-//! A new command, a new field that changes what a command does, a new field of the snapshot or a
-//! new kind of journal entry gets the next version: raise [`NEWEST`], say so above, and name it in
+//! A new command, a new field that changes a command's effect, a new snapshot field or a new kind
+//! of journal entry needs the next version: raise [`NEWEST`], extend the table above, and update
 //! [`Command::version`].
 
 use super::command::{Command, Envelope, Refusal, Reply};
@@ -29,25 +29,25 @@ use super::image::MetadataImage;
 use super::machine::refused;
 use prost::Message as _;
 
-/// The feature's name, which is Kafka's. The levels are our own.
+/// The feature name is Kafka's. The levels are Tidelog's own.
 pub const METADATA_VERSION: &str = "metadata.version";
-/// Of clusters from before there were versions.
+/// The version of clusters that predate versioning.
 pub const FIRST: u32 = 1;
-/// Newest that this build knows.
+/// The newest version that this build supports.
 pub const NEWEST: u32 = 6;
-/// First with feature levels in the metadata.
+/// The first version that stores feature levels.
 pub const FIRST_WITH_FEATURES: u32 = 2;
-/// First with the wish to spread replicas.
+/// The first version with requests to spread replicas.
 pub const FIRST_WITH_SPREADING: u32 = 2;
-/// First with topics whose producers begin at sequence 0.
+/// The first version with topics whose producers begin at sequence 0.
 pub const FIRST_WITH_FIRST_SEQUENCES: u32 = 3;
-/// First with journals that refer to segments.
+/// The first version with journals that refer to segments.
 pub const FIRST_WITH_REFERENCES: u32 = 4;
-/// First with addresses of brokers by listener.
+/// The first version with broker addresses per listener.
 pub const FIRST_WITH_ENDPOINTS: u32 = 5;
-/// First with users, rules, quotas and delegation tokens.
+/// The first version with users, ACLs, quotas and delegation tokens.
 pub const FIRST_WITH_ACCESS: u32 = 5;
-/// First with share groups.
+/// The first version with share groups.
 pub const FIRST_WITH_SHARES: u32 = 6;
 
 impl MetadataImage {
@@ -85,10 +85,10 @@ impl Command {
     }
 }
 
-/// Whether a command may be used in a cluster at the version of `image`.
+/// Checks that the version of `image` allows `command`.
 ///
 /// # Errors
-/// What is missing, and how it is got.
+/// Names the required version and how to raise it.
 pub fn check(image: &MetadataImage, command: &Command) -> Result<(), String> {
     let (needed, present) = (command.version(), image.metadata_version());
     // The command that raises the version has checks of its own.
@@ -96,25 +96,27 @@ pub fn check(image: &MetadataImage, command: &Command) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "this needs metadata.version {needed}, and the cluster is at {present}: once every broker runs a build \
-         that knows it, raise it with `tidelog cluster feature set metadata.version {needed}`"
+        "this needs metadata.version {needed}, and the cluster is at {present}: once every \
+         broker runs a build that supports it, raise it with `tidelog cluster feature set \
+         metadata.version {needed}`"
     ))
 }
 
-/// What this build makes of a committed command.
+/// The result of decoding a committed command.
 pub enum Read {
     Command(Envelope),
-    /// Nobody applies it.
+    /// Every broker skips the command.
     Refused(Reply),
-    /// Others may apply it: this broker cannot go on.
+    /// Other brokers may apply the command, so this broker must stop.
     Unknown(String),
 }
 
-/// Reads a command from an entry of the metadata group; `versioned` as it was proposed.
+/// Decodes a command from an entry of the metadata group. `versioned` is the flag that it was
+/// proposed with.
 pub fn read(bytes: &[u8], versioned: bool) -> Read {
     let envelope = Envelope::decode(bytes);
     if !versioned {
-        // The builds of the first version skip what they do not know. Where they may be, all do.
+        // Version 1 builds skip unknown commands, so every build skips them in unversioned entries.
         let known = envelope.ok().filter(|envelope| {
             let command = envelope.command.as_ref();
             envelope.version == FIRST && command.is_some_and(|c| c.version() == FIRST)
@@ -133,23 +135,25 @@ pub fn read(bytes: &[u8], versioned: bool) -> Read {
         Ok(envelope) if envelope.version > NEWEST => Read::Unknown(too_new(envelope.version)),
         Ok(envelope) if envelope.command.is_some() => Read::Command(envelope),
         Ok(_) => Read::Unknown(
-            "a command in the metadata is not known to this build: start this broker with the build of \
-             the other brokers"
+            "this build does not support a command in the metadata log: start this broker with \
+             the build of the other brokers"
                 .to_owned(),
         ),
-        Err(error) => Read::Unknown(format!("a command in the metadata cannot be read: {error}")),
+        Err(error) => Read::Unknown(format!(
+            "cannot decode a command in the metadata log: {error}"
+        )),
     }
 }
 
-/// What a broker says that meets a version it does not know.
+/// The error message for a version that this build does not support.
 pub fn too_new(version: u32) -> String {
     format!(
-        "the cluster's metadata.version is {version}, and this build knows {FIRST} to {NEWEST}: start this \
-         broker with the build of the other brokers"
+        "the cluster's metadata.version is {version}, but this build supports {FIRST} to \
+         {NEWEST}: start this broker with the build of the other brokers"
     )
 }
 
-/// The levels a new cluster begins with: the newest that its first broker knows, as far as
+/// Sets the initial levels of a new cluster: the highest that its first broker supports and
 /// `version` allows.
 pub(super) fn begin(image: &mut MetadataImage, version: u32, known: &features::Known) {
     if version < FIRST_WITH_FEATURES {

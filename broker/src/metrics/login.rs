@@ -1,4 +1,4 @@
-//! What operators watch of listeners with a login.
+//! Authentication metrics of SASL listeners.
 
 use crate::listeners::login::Gate;
 use std::fmt::Write as _;
@@ -8,20 +8,20 @@ use std::sync::atomic::{AtomicU64, Ordering};
 type Count = fn(&Gate) -> &AtomicU64;
 
 pub const METRICS: [(&str, &str, Count); 4] = [
-    ("logins", "Clients that have logged in", |gate| {
+    ("logins", "Successful authentications", |gate| {
         &gate.accepted
     }),
     (
         "renewed_logins",
-        "Logins renewed on a connection that goes on",
+        "Successful re-authentications on an existing connection",
         |gate| &gate.renewed,
     ),
-    ("refused_logins", "Clients that could not log in", |gate| {
+    ("refused_logins", "Failed authentications", |gate| {
         &gate.refused
     }),
     (
         "expired_logins",
-        "Connections closed because a login had not been renewed",
+        "Connections closed because the session expired without re-authentication",
         |gate| &gate.expired,
     ),
 ];

@@ -1,5 +1,5 @@
-//! Counters and histograms of a broker, in Prometheus' text format. [`page`] adds what is read when
-//! it is asked for.
+//! A broker's counters and histograms, in the Prometheus text format. [`exposition`] adds the
+//! values that are read at scrape time.
 
 pub(crate) mod label;
 mod login;
@@ -31,14 +31,14 @@ struct Api {
     api: String,
 }
 
-/// All metrics that are counted as things happen; the others are read when asked for.
+/// The metrics that are updated as events happen. All others are read at scrape time.
 pub struct Metrics {
     registry: Registry,
     requests: Family<Api, Counter>,
     latency: Family<Api, Histogram>,
     bytes_in: Counter,
     bytes_out: Counter,
-    /// What [`crate::figures`] are made of.
+    /// The counters that [`crate::figures`] samples.
     pub counts: Counts,
 }
 
@@ -54,14 +54,14 @@ impl Metrics {
         let requests = Family::<Api, Counter>::default();
         let latency = Family::<Api, Histogram>::new_with_constructor(|| Histogram::new(LATENCIES));
         let (bytes_in, bytes_out) = (Counter::default(), Counter::default());
-        registry.register("requests", "Requests answered", requests.clone());
+        registry.register("requests", "Requests completed", requests.clone());
         registry.register(
             "request_latency_seconds",
-            "Time from a request's last byte to its answer's",
+            "Time from the last byte of a request to the last byte of its response",
             latency.clone(),
         );
         registry.register("request_bytes_in", "Bytes of requests", bytes_in.clone());
-        registry.register("request_bytes_out", "Bytes of answers", bytes_out.clone());
+        registry.register("request_bytes_out", "Bytes of responses", bytes_out.clone());
         Metrics {
             registry,
             requests,
@@ -72,7 +72,7 @@ impl Metrics {
         }
     }
 
-    /// Counts one answered request.
+    /// Counts one completed request.
     pub fn request(&self, api: &str, took: Duration, bytes_in: usize, bytes_out: usize) {
         self.counts.request(api, took);
         let api = Api {
@@ -84,7 +84,7 @@ impl Metrics {
         self.bytes_out.inc_by(bytes_out as u64);
     }
 
-    /// What was counted, in OpenMetrics' text form; empty when that fails.
+    /// Encodes the registry in the OpenMetrics text format. Empty if encoding fails.
     fn encode(&self) -> String {
         let mut text = String::new();
         match encode(&mut text, &self.registry) {

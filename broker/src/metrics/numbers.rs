@@ -1,4 +1,4 @@
-//! What is one number for the whole broker, read when somebody asks for the page.
+//! Broker-wide metrics without labels, read at scrape time.
 
 use crate::broker::Broker;
 use crate::cluster::Cluster;
@@ -11,7 +11,7 @@ use std::fmt::Write as _;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tidelog_replication::NodeMetrics;
 
-/// What several of them are read from.
+/// The state that the metrics are read from.
 pub struct Seen<'a> {
     broker: &'a Broker,
     node: &'a NodeMetrics,
@@ -21,13 +21,13 @@ pub struct Seen<'a> {
     disk: (u64, u64),
 }
 
-/// Name, meaning, value.
+/// Name, help text, value.
 type Number = (&'static str, &'static str, fn(&Seen<'_>) -> u64);
 
 pub const GAUGES: [Number; 18] = [
     (
         "ready",
-        "Whether this broker serves clients, as /readyz tells",
+        "Whether this broker is ready, as reported by /readyz",
         |seen| Health::of(&seen.broker.cluster).is_ready().into(),
     ),
     ("connections", "Client connections", |seen| {
@@ -38,20 +38,22 @@ pub const GAUGES: [Number; 18] = [
         "Partitions of the cluster without a leader, as far as this broker knows",
         |seen| leaderless(&seen.broker.cluster),
     ),
-    ("groups", "Raft groups with a replica here", |seen| {
-        seen.node.groups
-    }),
-    ("groups_led", "Raft groups led from here", |seen| {
+    (
+        "groups",
+        "Raft groups with a replica on this broker",
+        |seen| seen.node.groups,
+    ),
+    ("groups_led", "Raft groups led by this broker", |seen| {
         seen.node.groups_led
     }),
     (
         "groups_at_rest",
-        "Replicas here that nothing was asked of for long, and that take little memory",
+        "Idle replicas on this broker, which use little memory",
         |seen| seen.node.groups_at_rest,
     ),
     (
         "under_replicated_partitions",
-        "Partitions led here with a replica that is not in sync",
+        "Partitions led by this broker with a replica that is not in sync",
         |seen| seen.node.under_replicated,
     ),
     (
@@ -67,22 +69,22 @@ pub const GAUGES: [Number; 18] = [
     ("disk_total_bytes", "Size of the data disk", |seen| {
         seen.disk.0
     }),
-    ("disk_free_bytes", "Space left on the data disk", |seen| {
+    ("disk_free_bytes", "Free space on the data disk", |seen| {
         seen.disk.1
     }),
     (
         "disk_reserve_bytes",
-        "Space below which producers are refused (disk.reserve.bytes)",
+        "Free space below which produce requests are rejected (disk.reserve.bytes)",
         |seen| seen.broker.cluster.config.fixed.disk_reserve_bytes,
     ),
     (
         "cleaner_dirty_permille_max",
-        "Largest share of a compacted replica's bytes that wait for compaction, in thousandths",
+        "Largest dirty ratio of a compacted replica, in thousandths",
         |seen| now(&seen.broker.cleaner.dirty_permille_max),
     ),
     (
         "cleaner_last_run_timestamp_ms",
-        "When a compaction last ended, in milliseconds since 1970",
+        "When a compaction last ended, in milliseconds since the Unix epoch",
         |seen| {
             let last_run_ms = &seen.broker.cleaner.last_run_ms;
             last_run_ms.load(Ordering::Relaxed).unsigned_abs()
@@ -98,24 +100,24 @@ pub const GAUGES: [Number; 18] = [
     ),
     (
         "telemetry_clients",
-        "Clients that have asked whether their metrics are wanted",
+        "Clients that have requested their telemetry subscriptions",
         |seen| seen.telemetry.clients,
     ),
     (
         "telemetry_series",
-        "Series of clients' metrics (telemetry.max.series)",
+        "Series of client metrics (telemetry.max.series)",
         |seen| seen.telemetry.series,
     ),
 ];
 
-/// Their series end with `_total`.
+/// Their series names end with `_total`.
 pub const COUNTERS: [Number; 16] = [
     ("audit_events", "Lines written to the audit log", |seen| {
         seen.audit.written
     }),
     (
         "audit_events_lost",
-        "Events that the audit log lacks, as it could not be written",
+        "Events that could not be written to the audit log",
         |seen| seen.audit.lost,
     ),
     ("cleaner_runs", "Compactions of a replica", |seen| {
@@ -139,7 +141,7 @@ pub const COUNTERS: [Number; 16] = [
     }),
     (
         "elections",
-        "Elections in which a replica here has stood",
+        "Elections in which a replica on this broker was a candidate",
         |seen| seen.node.elections,
     ),
     ("peer_bytes_in", "Bytes from other brokers", |seen| {
@@ -153,7 +155,7 @@ pub const COUNTERS: [Number; 16] = [
     }),
     (
         "journal_referred_bytes",
-        "Bytes of records that went to segments only, as the journal refers to them",
+        "Bytes of records written only to segments, which the journal refers to",
         |seen| seen.node.journal.referred_bytes,
     ),
     (
@@ -163,17 +165,17 @@ pub const COUNTERS: [Number; 16] = [
     ),
     (
         "telemetry_left_out",
-        "Series that clients sent and that are not kept, as they are too many or too long",
+        "Client metric series dropped because they are too many or too long",
         |seen| seen.telemetry.left_out,
     ),
     (
         "trace_spans",
-        "Spans of traces that the collector has taken",
+        "Trace spans accepted by the collector",
         |seen| of_traces(seen, |traces| &traces.counts.sent),
     ),
     (
         "trace_spans_lost",
-        "Spans that the collector did not get, as it was slow or away",
+        "Trace spans dropped because the collector was slow or unreachable",
         |seen| of_traces(seen, |traces| &traces.counts.lost),
     ),
 ];
@@ -202,7 +204,7 @@ fn now(count: &AtomicU64) -> u64 {
     count.load(Ordering::Relaxed)
 }
 
-/// 0 where nobody wants traces.
+/// Returns 0 if tracing is disabled.
 fn of_traces(seen: &Seen<'_>, count: fn(&Traces) -> &AtomicU64) -> u64 {
     let traces = seen.broker.traces.as_ref();
     traces.map_or(0, |traces| now(count(traces)))

@@ -1,20 +1,20 @@
-//! The page at `/metrics`.
+//! Renders the response of `/metrics`.
 
 use super::{login, numbers, process, quotas, records, shares, tls};
 use crate::broker::Broker;
 use std::fmt::Write as _;
 use tidelog_storage::journal::JournalMetrics;
 
-/// The histogram of the journal's syncs.
+/// The name of the journal sync latency histogram.
 pub const JOURNAL_SYNC: &str = "tidelog_journal_sync_seconds";
 
-/// The text `/metrics` answers with.
+/// Renders all metrics.
 pub fn render(broker: &Broker) -> String {
     let mut text = broker.metrics.encode();
     if text.is_empty() {
         return text;
     }
-    // The registry ends its text; gauges read now go before that.
+    // The registry's text ends with an EOF marker, which must come after the other metrics.
     let end = "# EOF\n";
     text.truncate(text.len() - if text.ends_with(end) { end.len() } else { 0 });
     let node = broker.cluster.node.metrics();

@@ -1,26 +1,26 @@
-//! The process as the system sees it, by the names that Prometheus' own libraries give that.
+//! Process metrics, with the names that the Prometheus client libraries use.
 
 use std::fmt::Write as _;
 use std::fs::{read_dir, read_to_string};
 
-/// In which Linux counts the time of processes, whatever the machine.
+/// The unit of process times on Linux, on every machine.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// Name, type, ending of the series, meaning.
+/// Name, type, series suffix, help text.
 pub const METRICS: [(&str, &str, &str, &str); 5] = [
-    ("cpu_seconds", "counter", "_total", "Processor time used"),
-    ("resident_memory_bytes", "gauge", "", "Memory in use"),
-    ("open_fds", "gauge", "", "Open files and connections"),
-    ("max_fds", "gauge", "", "How many there may be"),
+    ("cpu_seconds", "counter", "_total", "CPU time used"),
+    ("resident_memory_bytes", "gauge", "", "Resident memory"),
+    ("open_fds", "gauge", "", "Open file descriptors"),
+    ("max_fds", "gauge", "", "Limit on open file descriptors"),
     (
         "start_time_seconds",
         "gauge",
         "",
-        "When it started, in seconds since 1970",
+        "Start time of the process, in seconds since the Unix epoch",
     ),
 ];
 
-/// Leaves out what this system does not tell.
+/// Omits the metrics that this operating system does not provide.
 pub fn render(text: &mut String) {
     let stat = read_to_string("/proc/self/stat").unwrap_or_default();
     let status = read_to_string("/proc/self/status").unwrap_or_default();
@@ -46,10 +46,9 @@ pub fn render(text: &mut String) {
     }
 }
 
-/// Of `/proc/PID/stat`: the seconds that the process has used, and when after the system it
-/// started.
+/// Parses `/proc/PID/stat`: the CPU seconds used, and the start time in seconds after boot.
 fn times(stat: &str) -> Option<(f64, f64)> {
-    // The program's name is in brackets, and may have anything in it.
+    // The program name is in parentheses and may contain any character.
     let (_, fields) = stat.rsplit_once(')')?;
     let fields: Vec<&str> = fields.split_whitespace().collect();
     let ticks = |place: usize| fields.get(place)?.parse::<f64>().ok();

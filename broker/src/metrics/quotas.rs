@@ -1,4 +1,4 @@
-//! Who had to pause, and for how long.
+//! Throttling metrics by quota entity.
 
 pub(super) use super::label::escaped;
 use crate::quotas::{Ledger, Pauses};
@@ -6,18 +6,17 @@ use std::fmt::Write as _;
 
 type Read = fn(&Pauses) -> String;
 
-/// Name, meaning, value.
+/// Name, help text, value.
 pub const METRICS: [(&str, &str, Read); 2] = [
     (
         "quota_pauses",
-        "Pauses of clients and addresses beyond their quotas, of the 200 that paused last",
+        "Times a client or address was throttled for exceeding its quota, for the 200 most \
+         recently throttled",
         |pauses| pauses.times.to_string(),
     ),
-    (
-        "quota_pause_seconds",
-        "How long these pauses were, all together",
-        |pauses| format!("{:.3}", pauses.total_ms as f64 / 1000.0),
-    ),
+    ("quota_pause_seconds", "Total throttle time", |pauses| {
+        format!("{:.3}", pauses.total_ms as f64 / 1000.0)
+    }),
 ];
 
 pub fn render(text: &mut String, quotas: &Ledger) {

@@ -1,28 +1,28 @@
-//! Who lags, and what is written most. A broker remembers that for the first few groups and topics
-//! only, so there are never many series, however many of those there are.
+//! Consumer lag and topic write rates. The broker tracks only the top groups and topics, which
+//! bounds the number of series.
 
 use super::quotas::escaped;
 use crate::figures::Figures;
 use crate::metadata::MetadataImage;
 use std::fmt::{Display, Write as _};
 
-/// Name, meaning, label.
+/// Name, help text, label.
 type Gauge = (&'static str, &'static str, &'static str);
 
 const LAG: Gauge = (
     "consumer_group_lag",
-    "Records that a consumer group has not read; of those that are furthest behind, told by the \
-     broker that keeps their offsets",
+    "Lag in records of the consumer groups that are furthest behind, reported by their \
+     coordinator",
     "group",
 );
 const RECORDS: Gauge = (
     "topic_records_written_per_second",
-    "Records written to a topic, in partitions led here; of the busiest",
+    "Records written to the busiest topics, in partitions led by this broker",
     "topic",
 );
 const BYTES: Gauge = (
     "topic_bytes_written_per_second",
-    "Bytes of these records as they are stored",
+    "Stored bytes written to the busiest topics, in partitions led by this broker",
     "topic",
 );
 #[cfg(test)]

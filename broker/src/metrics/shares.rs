@@ -1,5 +1,5 @@
-//! Queues: what share groups have done, and have to do, in the partitions that this broker leads. A
-//! series for each group and topic, however many members and partitions there are.
+//! Share group metrics for the partitions that this broker leads. There is one series per group and
+//! topic, regardless of the number of members and partitions.
 
 use super::quotas::escaped;
 use crate::broker::Broker;
@@ -9,13 +9,13 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use uuid::Uuid;
 
-/// One group in all partitions of one topic.
+/// The totals of one group over all partitions of one topic.
 #[derive(Debug, Default, PartialEq)]
 pub struct Queues {
     lag: i64,
     in_flight: usize,
     tried: usize,
-    /// For how long the record is locked that has been so for longest.
+    /// The age of the oldest acquisition lock.
     oldest_lock_ms: i64,
     redelivered: u64,
     acknowledged: u64,
@@ -45,49 +45,49 @@ impl Queues {
 
 type Read = fn(&Queues) -> Vec<(&'static str, String)>;
 
-/// Name, type, meaning, and values with the labels that they have beside group and topic.
+/// Name, type, help text, and the values with their labels in addition to group and topic.
 pub const METRICS: [(&str, &str, &str, Read); 8] = [
     (
         "share_group_lag",
         "gauge",
-        "Records that a share group is not done with",
+        "Records that a share group has not yet acknowledged or archived",
         |queues| vec![("", queues.lag.to_string())],
     ),
     (
         "share_group_in_flight",
         "gauge",
-        "Records that members of a share group have in hand",
+        "Records acquired by members of a share group",
         |queues| vec![("", queues.in_flight.to_string())],
     ),
     (
         "share_group_tried",
         "gauge",
-        "Records that came back and wait to be handed out again",
+        "Released records waiting for redelivery",
         |queues| vec![("", queues.tried.to_string())],
     ),
     (
         "share_group_oldest_lock_seconds",
         "gauge",
-        "For how long a member has had a record in hand, at most",
+        "Age of the oldest acquisition lock",
         |queues| vec![("", format!("{:.3}", queues.oldest_lock_ms as f64 / 1000.0))],
     ),
     (
         "share_group_dead_letters_waiting",
         "gauge",
-        "Records that were given up and whose dead letters are not written yet",
+        "Archived records whose dead letters are not written yet",
         |queues| vec![("", queues.dead.to_string())],
     ),
     (
         "share_group_redeliveries",
         "counter",
-        "Records that were handed out once more",
+        "Records redelivered",
         |queues| vec![("", queues.redelivered.to_string())],
     ),
     (
         "share_group_done",
         "counter",
-        "Records that a share group is done with, by how: rejected and exhausted ones were given up, \
-         lost ones were deleted before anybody was done with them",
+        "Records that a share group has finished, by outcome: rejected and exhausted records \
+         were archived, lost records were deleted before they were acknowledged",
         |queues| {
             vec![
                 (",how=\"acknowledged\"", queues.acknowledged.to_string()),

@@ -3,7 +3,7 @@ use regex::Regex;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-/// What `/metrics` may have, without the endings of series.
+/// All metric names that `/metrics` can have, without series suffixes.
 fn names() -> BTreeSet<String> {
     let metrics = Metrics::new();
     metrics.request("Produce", Duration::ZERO, 0, 0);

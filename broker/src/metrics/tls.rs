@@ -1,4 +1,4 @@
-//! What operators watch of listeners with TLS.
+//! Metrics of TLS listeners.
 
 use crate::listeners::tls::Tls;
 use std::fmt::Write as _;
@@ -7,27 +7,27 @@ use std::sync::atomic::Ordering;
 
 type Read = fn(&Tls) -> i64;
 
-/// Name, kind, ending of the series, meaning.
+/// Name, type, series suffix, help text, value.
 pub const METRICS: [(&str, &str, &str, &str, Read); 3] = [
     (
         "tls_certificate_expiry_timestamp_seconds",
         "gauge",
         "",
-        "When the certificate that clients are shown expires, in seconds since 1970",
+        "When the server certificate expires, in seconds since the Unix epoch",
         Tls::expires_at,
     ),
     (
         "tls_failed_reloads",
         "counter",
         "_total",
-        "New certificate files that could not be used; the old ones stay",
+        "Certificate reloads that failed and left the old certificates in use",
         |tls| tls.failed_reloads.load(Ordering::Relaxed) as i64,
     ),
     (
         "tls_refused_connections",
         "counter",
         "_total",
-        "Clients with which there was no handshake",
+        "Failed TLS handshakes",
         |tls| tls.refused.load(Ordering::Relaxed) as i64,
     ),
 ];

@@ -1,4 +1,4 @@
-//! Finds this broker's replica of a partition that somebody names.
+//! Finds this broker's replica of a partition named in a request.
 
 use crate::cluster::Cluster;
 use crate::metadata::{MetadataImage, Topic};
@@ -6,31 +6,31 @@ use std::sync::Arc;
 use tidelog_replication::{Partition, Role};
 use uuid::Uuid;
 
-/// Why there is nothing to work with here.
+/// Why this broker cannot serve a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum PartitionError {
-    #[error("there is no such topic or partition")]
+    #[error("unknown topic or partition")]
     Unknown,
-    #[error("there is no topic with this id")]
+    #[error("unknown topic id")]
     UnknownTopicId,
-    /// Another broker leads it, has a replica, or may have more of it.
+    /// Another broker is the leader, has the replica, or may have more of the log.
     #[error("this broker does not serve the partition")]
     NotHere,
-    #[error("the partition has had another leader since")]
+    #[error("stale leader epoch")]
     OldEpoch,
-    /// This broker has not heard of that leader yet.
-    #[error("this broker knows no such leader yet")]
+    /// This broker has not learned of that leader epoch yet.
+    #[error("unknown leader epoch")]
     NewEpoch,
 }
 
-/// A client's partition of a topic, found here.
+/// A local replica, with its leader epoch and role.
 pub struct Found {
     pub partition: Arc<Partition>,
     pub epoch: i32,
     pub leads: bool,
 }
 
-/// The topic a request names, by id where the version has ids.
+/// Finds the topic that a request names, by id if the request version has topic ids.
 pub fn find_topic(
     image: &MetadataImage,
     name: &str,
@@ -43,7 +43,7 @@ pub fn find_topic(
     topic.cloned()
 }
 
-/// This broker's replica of a partition, whatever it is.
+/// This broker's replica of a partition, in any role.
 pub fn find_replica(
     cluster: &Cluster,
     topic: &Topic,
@@ -59,8 +59,8 @@ pub fn find_replica(
         .ok_or(PartitionError::NotHere)
 }
 
-/// This broker's replica of a partition, ready to serve; `expected_epoch` is the client's idea of
-/// the leader epoch, −1 when it has none (KIP-320).
+/// This broker's replica of a partition, ready to serve. `expected_epoch` is the client's current
+/// leader epoch, or −1 if it has none (KIP-320).
 pub fn find_partition(
     cluster: &Cluster,
     topic: &Topic,

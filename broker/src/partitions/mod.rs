@@ -1,6 +1,6 @@
-//! Partitions as clients use them, whatever they speak: [`produce`] takes records, [`read`] gives
-//! them back, [`find`] says what is here. Their errors are their own; each protocol has words for
-//! them.
+//! Protocol-independent access to partitions: [`produce`] appends records, [`read`] reads them, and
+//! [`find`] locates local replicas. They have their own error types, which each protocol maps to
+//! its codes.
 
 pub mod decompression;
 pub mod find;

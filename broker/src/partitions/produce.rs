@@ -1,8 +1,8 @@
-//! Takes batches of records into partitions that this broker leads.
+//! Appends record batches to partitions that this broker leads.
 //!
-//! A batch is normally validated and proposed at once, so that batches enter a partition in the
-//! order in which they arrive. One that takes long to decompress is deferred to a task, together
-//! with its producer's later batches. The caller then waits for [`Appending::outcome`].
+//! A batch is normally validated and proposed immediately, so that batches enter a partition in
+//! arrival order. A batch that is slow to decompress is deferred to a task, together with its
+//! producer's later batches. The caller then waits for [`PendingAppend::outcome`].
 
 use super::decompression::{InlineAllowance, Slot, USUAL_BYTES_MAX};
 use super::find::{PartitionError, find_replica};
@@ -28,7 +28,7 @@ use tidelog_storage::batch::{self, BatchError, BatchHeader};
 use tidelog_storage::compression::Compression;
 use tokio::task::JoinSet;
 
-/// Why a partition does not take records.
+/// Why a partition rejects records.
 #[derive(Debug, thiserror::Error)]
 pub enum ProduceError {
     #[error(transparent)]
@@ -41,11 +41,11 @@ pub enum ProduceError {
     DiskFull,
     #[error(transparent)]
     Batch(#[from] BatchError),
-    #[error("the client's version of the protocol has no {0:?}")]
+    #[error("the client's protocol version does not support {0:?}")]
     CodecTooNew(Compression),
     #[error("no records")]
     NoRecords,
-    /// And the records that are to blame: their places in the batch, and what is wrong with each.
+    /// The reason for the batch, and the index and reason of each invalid record.
     #[error("{}", .0.text())]
     Records(WrongRecord, Vec<(i32, WrongRecord)>),
     #[error("a transactional batch without a transactional id")]
@@ -65,21 +65,21 @@ impl From<ValidationError> for ProduceError {
     }
 }
 
-/// The batches that one client wants to have written together.
+/// The state of one produce request, shared by its batches.
 pub struct Producing<'a> {
     pub broker: &'a Broker,
-    /// Whether `min.insync.replicas` counts.
+    /// Whether `min.insync.replicas` is enforced.
     pub in_sync: bool,
-    /// A codec that the client's version of the protocol does not have.
+    /// A codec that the client's protocol version does not support.
     pub without_codec: Option<Compression>,
-    /// The transaction they belong to.
+    /// The transaction that the batches belong to.
     pub transaction: Option<Question>,
-    /// Hears of the batches that are proposed.
+    /// The trace that records the proposed batches.
     pub trace: Option<&'a Request>,
     pub budget: RequestBudget,
 }
 
-/// Limits the share that one request has of the broker's capacity for decompression.
+/// Limits one request's share of the broker's decompression capacity.
 #[derive(Default)]
 pub struct RequestBudget {
     inline: InlineAllowance,
@@ -87,9 +87,9 @@ pub struct RequestBudget {
     deferred: Option<TicketQueue>,
 }
 
-/// A batch on its way.
+/// A batch in flight.
 pub struct Appending {
-    /// −1 where the records keep the producer's time.
+    /// −1 if the records keep the producer's timestamps.
     pub append_time_ms: i64,
     deciding: Deciding,
 }
@@ -125,10 +125,10 @@ impl Deciding {
 }
 
 impl Producing<'_> {
-    /// Proposes `records` for a partition of `topic`.
+    /// Proposes `records` to a partition of `topic`.
     ///
     /// # Errors
-    /// Why they cannot be taken; nothing was written then.
+    /// Fails if the batch is rejected. Nothing is written.
     pub fn append(
         &mut self,
         topic: &Topic,
@@ -231,8 +231,8 @@ impl Producing<'_> {
         Ok(prepared.transpose()?)
     }
 
-    /// To be called when all are given: asks the transaction's coordinator about those that wait
-    /// for it. That ends by its own timeout, and their outcomes wait for it.
+    /// Call this after the last batch. Starts verifying the waiting batches with the transaction
+    /// coordinator. Verification has its own timeout, and the batches' outcomes wait for it.
     pub fn verify(self) {
         let broker = self.broker;
         ask_coordinator(&broker.verifier, &broker.transactions, self.transaction);
@@ -342,9 +342,8 @@ fn ask_coordinator(
     }
 }
 
-/// Whether `min.insync.replicas` wants more replicas than are in sync now. A majority always has
-/// what is acknowledged, so that only a higher number can be missed. More than there are cannot be
-/// wanted.
+/// Whether fewer replicas are in sync than `min.insync.replicas`, capped at the replication factor.
+/// Acknowledged writes are always on a majority, so only a higher minimum needs checking.
 fn lacks_replicas(cluster: &Cluster, topic: &Topic, index: i32, config: &TopicConfig) -> bool {
     let partition = usize::try_from(index)
         .ok()
@@ -357,7 +356,7 @@ fn lacks_replicas(cluster: &Cluster, topic: &Topic, index: i32, config: &TopicCo
     if wanted <= replicas / 2 + 1 {
         return false;
     }
-    // Whoever does not lead answers so.
+    // A follower fails later, with the error for not being the leader.
     cluster
         .node
         .partition(partition.group)
@@ -367,8 +366,8 @@ fn lacks_replicas(cluster: &Cluster, topic: &Topic, index: i32, config: &TopicCo
         })
 }
 
-/// The replica that leads here. It takes batches as soon as it is elected:
-/// order and repetitions are judged when they are applied, behind all that is in its log already.
+/// The local replica, if it is the leader. A leader accepts batches as soon as it is elected,
+/// because sequences and duplicates are checked at apply time, after all earlier entries.
 fn find_elected(
     cluster: &Cluster,
     topic: &Topic,

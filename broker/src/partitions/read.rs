@@ -1,9 +1,9 @@
-//! Reads batches of records from this broker's replicas, and waits for more.
+//! Reads record batches from this broker's replicas, and waits for more.
 //!
-//! The log holds committed batches only, so any replica may serve a consumer (KIP-392), and nothing
-//! has to be clamped to a high watermark. But an answer without records says that there are none,
-//! and readers stop at that. A leader gives that response only while it holds a lease, and a follower
-//! only when it has caught up with its leader.
+//! The log holds only committed batches, so any replica may serve a consumer (KIP-392), and nothing
+//! has to be clamped to a high watermark. However, an empty response tells the consumer that it has
+//! reached the end. A leader gives that response only while it holds a lease, and a follower only
+//! when it has caught up with its leader.
 
 use super::find::{Found, PartitionError, find_partition, find_topic};
 use crate::blocking::blocking;
@@ -18,45 +18,44 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-/// A reader further behind than this reads pages that may not be in memory.
+/// A consumer further behind than this reads pages that may not be in the page cache.
 const COLD_BYTES: u64 = 64 * 1024 * 1024;
 
-/// Who waits for at least this much is not read for before it may be there: each batch that comes
-/// would have all before it read again.
+/// A fetch with at least this minimum size is not read again until enough data may be available.
+/// Otherwise every new batch would cause all earlier ones to be read again.
 const COUNTED_BYTES_MIN: usize = 64 * 1024;
 
 const PAUSE_SHARE: f64 = 4.0;
-/// Longest a reader is kept waiting for the sake of producers.
+/// The longest that a cold fetch is delayed in favor of producers.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
-/// What a reader wants of all its partitions together.
+/// The parameters of a fetch that apply to all its partitions.
 #[derive(Debug, Clone, Copy)]
 pub struct Terms<'a> {
-    /// How long it waits for `bytes_min`.
+    /// How long to wait for `bytes_min`.
     pub wait: Duration,
     pub bytes_min: usize,
-    /// More only where a single batch is larger.
+    /// Exceeded only if a single batch is larger.
     pub bytes_max: usize,
-    /// Nothing of transactions that are under way, and which of the others were aborted.
+    /// Whether to read up to the last stable offset only, and list aborted transactions.
     pub committed: bool,
-    /// A rack whose replicas it would rather read; empty: none.
+    /// The consumer's rack, whose replicas it prefers. Empty if it has none.
     pub rack: &'a str,
-    /// The listener it came in by: replicas without one of that name are out of its reach.
+    /// The consumer's listener. It cannot reach brokers without a listener of that name.
     pub listener: &'a str,
 }
 
-/// What a reader wants of one partition.
+/// The part of a fetch for one partition.
 #[derive(Debug, Clone, Copy)]
 pub struct Wanted<'a> {
-    /// By id where the reader has one.
+    /// The topic name. `topic_id` takes precedence if it is set.
     pub topic: &'a str,
     pub topic_id: Option<Uuid>,
     pub partition: i32,
-    /// The leader epoch as the reader knows it; −1 when it does not.
+    /// The consumer's current leader epoch, or −1 if it has none.
     pub epoch: i32,
     pub offset: i64,
-    /// Epoch of the last batch it has, which tells whether its log and this one have parted
-    /// (KIP-595).
+    /// The epoch of the last fetched batch, used to detect log divergence (KIP-595).
     pub last_epoch: Option<i32>,
     pub bytes_max: usize,
 }
@@ -66,32 +65,32 @@ pub struct Wanted<'a> {
 pub enum ReadError {
     #[error(transparent)]
     Partition(#[from] PartitionError),
-    #[error("there is no such offset")]
+    #[error("offset out of range")]
     OutOfRange,
-    /// The leader may have told the reader of it. Nothing to start anew for.
+    /// The consumer may have learned of the offset from the leader, and must not reset its
+    /// position.
     #[error("the replica does not have that offset yet")]
     NotYet,
     #[error("the log cannot be read")]
     Storage,
 }
 
-/// What there is of one partition.
+/// The fetch result for one partition.
 #[derive(Debug, Default)]
 pub struct Read {
     pub error: Option<ReadError>,
-    /// Where the log begins and ends; `None` when it was not found.
+    /// The log's offsets. `None` if the partition was not found.
     pub ends: Option<Ends>,
-    /// A replica in the reader's rack.
+    /// A replica in the consumer's rack.
     pub better: Option<BrokerId>,
-    /// `(epoch, end offset)` at which the reader's log and this one part.
+    /// The `(epoch, end offset)` at which the consumer's log diverges from this one.
     pub diverging: Option<(i32, i64)>,
-    /// Who leads it with which epoch, where that is what the reader got wrong.
+    /// The current leader and epoch, if the consumer's are out of date.
     pub leader: Option<(BrokerId, i32)>,
-    /// `(producer id, first offset)` of aborted transactions, where the reader wants committed
-    /// records.
+    /// The `(producer id, first offset)` of aborted transactions, for a read-committed consumer.
     pub aborted: Option<Vec<(i64, i64)>>,
     pub records: Vec<Slice>,
-    /// How many offsets they take.
+    /// The number of offsets that the records span.
     pub offsets: u64,
 }
 
@@ -102,8 +101,8 @@ pub struct Ends {
     pub high_watermark: i64,
 }
 
-/// Reads until there is enough, something that the reader has to know, or no time left. In the
-/// order of what is wanted; also says for how long there was nothing to do but to wait.
+/// Reads until there is enough data, a result that needs an immediate response, or the deadline
+/// passes. Returns the results in request order, and the time spent waiting.
 pub async fn read(
     cluster: &Cluster,
     wanted: &[Wanted<'_>],
@@ -139,26 +138,26 @@ pub async fn read(
         let began = Instant::now();
         let _ = tokio::time::timeout_at(deadline, waiter.notified()).await;
         waited += began.elapsed();
-        // A fresh waiter: registrations of the old one die with it.
+        // Use a new waiter. Dropping the old one cancels its registrations.
         waiter = Arc::new(Notify::new());
     }
 }
 
-/// One look at all partitions.
+/// One pass over all partitions of a fetch.
 struct Pass<'a> {
     cluster: &'a Cluster,
     image: &'a MetadataImage,
     terms: Terms<'a>,
     bytes: usize,
-    /// Bytes that are there, up to the limits. Only whole batches are read, so that an answer is
-    /// smaller than its limit when there is more.
+    /// The bytes available, up to the limits. Only whole batches are read, so a response can be
+    /// below its limit although more data exists.
     available: usize,
-    /// How long it took to read what is far behind the end.
+    /// The time spent on cold reads.
     behind: Duration,
-    /// Nothing is waited for: there is an error, a better replica, or a reader that is behind the
-    /// segment being written.
+    /// Respond without waiting: there is an error, a preferred replica, or a consumer that is
+    /// behind the active segment.
     answer_now: bool,
-    /// Partitions that are led here and have no records for the reader.
+    /// Partitions that this broker leads and that have no records for the consumer.
     unconfirmed: Vec<Unconfirmed>,
 }
 
@@ -172,7 +171,7 @@ struct Unconfirmed {
 type FoundTopic = Result<Arc<Topic>, PartitionError>;
 
 impl Pass<'_> {
-    /// What the reader waits for, as far as it fits into an answer.
+    /// The minimum size to wait for, capped at what fits into a response.
     fn bytes_min(&self, wanted: &[Wanted<'_>]) -> usize {
         let limits = wanted.iter().map(|w| w.bytes_max);
         let fits = self.terms.bytes_max.min(limits.sum()).max(1);
@@ -183,7 +182,7 @@ impl Pass<'_> {
         find_topic(self.image, wanted.topic, wanted.topic_id)
     }
 
-    /// Whether reading may end the wait, as far as that can be told without it.
+    /// Estimates, without reading, whether a read could complete the fetch.
     fn may_end(&self, wanted: &[Wanted<'_>], waiter: &Arc<Notify>) -> bool {
         let bytes_min = self.bytes_min(wanted);
         if bytes_min < COUNTED_BYTES_MIN {
@@ -203,7 +202,7 @@ impl Pass<'_> {
             if from == end {
                 continue;
             }
-            // Out of range, in a segment that is complete, or better read elsewhere.
+            // The offset is out of range or in a closed segment, or another replica is preferred.
             if from > end || log.is_behind(from) || self.better_replica(&found).is_some() {
                 return true;
             }
@@ -216,7 +215,7 @@ impl Pass<'_> {
         let mut last: Option<(&Wanted<'_>, FoundTopic)> = None;
         let mut all = Vec::with_capacity(wanted.len());
         for one in wanted {
-            // Neighbours are of one topic mostly.
+            // Consecutive partitions usually have the same topic.
             let topic = match &last {
                 Some((of, topic)) if of.topic_id == one.topic_id && of.topic == one.topic => {
                     topic.clone()
@@ -250,7 +249,7 @@ impl Pass<'_> {
             Ok(found) => found,
             Err(error) => return self.turn_away(topic, wanted.partition, error),
         };
-        // Before the read, so that nothing that comes after it is missed.
+        // Register before reading, so that no later append is missed.
         found.partition.notify_on_change(waiter);
         if let Some(replica) = self.better_replica(&found) {
             self.answer_now = true;
@@ -260,7 +259,7 @@ impl Pass<'_> {
                 ..Read::default()
             };
         }
-        // Before the read as well, or it might be said of more than was read.
+        // Also checked before reading, so that it holds for the data that is read.
         let knows_end = found.leads || found.partition.is_abreast();
         let read = self.read_log(wanted, &found);
         if !knows_end && read.error.is_none() && read.records.is_empty() {
@@ -301,7 +300,8 @@ impl Pass<'_> {
         }
     }
 
-    /// Tells no ends: librdkafka takes a high watermark at its offset for the end, whatever the error.
+    /// Returns an error without offsets, because librdkafka treats a high watermark equal to its
+    /// position as the end of the partition, whatever the error.
     fn turn_away(&mut self, topic: &Topic, index: i32, error: PartitionError) -> Read {
         let is_misled = matches!(error, PartitionError::NotHere | PartitionError::OldEpoch);
         Read {
@@ -325,7 +325,7 @@ impl Pass<'_> {
                     return read;
                 }
                 Some(_) => {}
-                // Older than all we know.
+                // The epoch is older than any in the log.
                 None => return self.failed(ReadError::OutOfRange),
             }
         }
@@ -338,7 +338,7 @@ impl Pass<'_> {
         let bytes_max = whole_left.min(wanted.bytes_max);
         let first = self.bytes == 0;
         if !found.leads {
-            // A consumer of this rack: what comes now is for it to read.
+            // A consumer reads from this follower and will read new records soon.
             log.note_reader();
         }
         let (batches, took) = read_batches(log, wanted.offset, upper, bytes_max, first);
@@ -354,7 +354,7 @@ impl Pass<'_> {
         match batches {
             Ok(batches) => {
                 self.bytes += batches.bytes;
-                // There may be nothing: compaction leaves holes.
+                // The read may be empty, because compaction leaves gaps.
                 if self.bytes > 0 {
                     let is_cut = batches.next_offset < upper;
                     self.available += batches.bytes.max(if is_cut { bytes_max } else { 0 });
@@ -373,7 +373,7 @@ impl Pass<'_> {
                     }
                     StorageError::OffsetOutOfRange { .. } => ReadError::OutOfRange,
                     error => {
-                        tracing::error!("fetch: {error}");
+                        tracing::error!("cannot read log for fetch: {error}");
                         if matches!(error, StorageError::Corrupt { .. }) {
                             found.partition.mend(wanted.offset);
                         }
@@ -385,7 +385,8 @@ impl Pass<'_> {
         read
     }
 
-    /// A replica in the reader's rack, when this one is the leader and is not there itself.
+    /// Returns a replica in the consumer's rack, if this broker is the leader and is in another
+    /// rack.
     fn better_replica(&self, found: &Found) -> Option<BrokerId> {
         let rack = self.terms.rack;
         if rack.is_empty() || !found.leads {
@@ -418,25 +419,24 @@ fn ends(log: &PartitionLog) -> Ends {
     }
 }
 
-/// How long a reader of old records leaves the disk and the processors to producers, after a read
-/// that took `read`: not at all when nothing is written, up to `PAUSE_SHARE` times as long when the
-/// journal always is.
+/// How long to delay a cold fetch whose read took `read`, to leave disk and CPU to producers: from
+/// zero if the journal is idle, to `MAX_DELAY_FACTOR` times the read time if it is always busy.
 fn pause_after(read: Duration, journal_load: f64) -> Duration {
     read.mul_f64(PAUSE_SHARE * journal_load).min(PAUSE_MAX)
 }
 
-/// Waits for so long, but not for less than a millisecond: timers count whole ones, and would make
-/// one or two even of nothing.
+/// Sleeps unless the delay is below a millisecond. Timers round up, so even a zero delay would take
+/// one or two milliseconds.
 async fn rest(pause: Duration) {
     if pause >= Duration::from_millis(1) {
         tokio::time::sleep(pause).await;
     }
 }
 
-/// As [`PartitionLog::read`], and how long that took where the reader is far behind.
+/// As [`PartitionLog::read`]. Also returns the read time if the consumer is far behind.
 ///
-/// Every byte is looked at, for its checksum. Pages that have to come from the disk must not hold
-/// up a worker.
+/// The checksum touches every byte, and pages that come from the disk must not block an async
+/// worker.
 pub fn read_batches(
     log: &PartitionLog,
     from: i64,
@@ -464,7 +464,7 @@ pub fn read_batches(
     (batches, began.elapsed())
 }
 
-/// Whether what lies between the two may have left the page cache.
+/// Whether the range may have left the page cache.
 fn is_far_behind(log: &PartitionLog, from: i64, upper: i64) -> bool {
     from < upper && (log.bytes_behind(from) > COLD_BYTES || log.may_have_left_cache(from))
 }

@@ -8,11 +8,12 @@ use tidelog_storage::batch::{
 };
 use tidelog_storage::compression::Compression;
 
-/// The most invalid records that an error names; a small batch may hold millions.
+/// The most invalid records that an error lists. A small batch may hold millions.
 const NAMED_MAX: usize = 10_000;
 /// The most that librdkafka decompresses with default settings (`receive.message.max.bytes`).
 const DECOMPRESSED_BYTES_DEFAULT: usize = 100_000_000;
-/// For zstd it triples its buffer until that is exceeded, so only a third is sure to be read.
+/// For zstd, librdkafka triples its buffer until it exceeds that limit, so only a third is certain
+/// to be read.
 const ZSTD_BYTES_DEFAULT: usize = 30 << 20;
 /// A topic with a larger `max.message.bytes` accepts this multiple of it.
 const EXPANSION_MAX: usize = 30;
@@ -30,7 +31,7 @@ pub enum ValidationError {
 /// Why the topic does not accept a well-formed record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WrongRecord {
-    /// In a compacted topic.
+    /// A record without a key in a compacted topic.
     Keyless,
     TimestampFar {
         timestamp: i64,

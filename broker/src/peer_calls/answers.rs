@@ -1,4 +1,4 @@
-//! What this broker answers others.
+//! Handles RPCs from other brokers.
 
 use super::{PeerCall, PeerReply, PeerRequest};
 use crate::broker::Broker;
@@ -16,7 +16,7 @@ use prost::Message as _;
 use std::sync::{Arc, Weak};
 use tidelog_replication::{BrokerId, Calls};
 
-/// Answers for a broker.
+/// The RPC handler of a broker.
 pub struct Answers(pub Weak<Broker>);
 
 impl Calls for Answers {
@@ -25,8 +25,8 @@ impl Calls for Answers {
         async move {
             let reply = match (broker, PeerRequest::decode(request)) {
                 (Some(broker), Ok(PeerRequest { call: Some(call) })) => answer(&broker, call).await,
-                // One the caller does not understand: of another version, or of a broker that
-                // stops.
+                // The request is from another version, or this broker is stopping. The caller
+                // treats the empty reply as an error.
                 _ => PeerReply::default(),
             };
             Bytes::from(reply.encode_to_vec())

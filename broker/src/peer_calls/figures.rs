@@ -1,8 +1,8 @@
-//! What brokers ask each other to show people how the cluster is.
+//! RPC messages for cluster statistics.
 
 use super::TopicIndex;
 
-/// To any broker. One that does not know the question answers without [`ToldFigures`].
+/// Sent to any broker. A build that does not support it replies without a [`StatsResponse`].
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct AskFigures {
     #[prost(oneof = "FiguresAsked", tags = "1, 2, 3, 4")]
@@ -11,16 +11,16 @@ pub struct AskFigures {
 
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum FiguresAsked {
-    /// All about itself.
+    /// The broker's own report.
     #[prost(message, tag = "1")]
     Broker(()),
-    /// What was written to the topic of this name, in partitions that it leads.
+    /// The write rates of this topic, in the partitions that the broker leads.
     #[prost(string, tag = "2")]
     Topic(String),
-    /// The lag of this group, whose offsets it may keep.
+    /// The lag of this group, if the broker coordinates it.
     #[prost(string, tag = "3")]
     Group(String),
-    /// How long some of its replicas are.
+    /// The sizes and offsets of some of the broker's replicas.
     #[prost(message, tag = "4")]
     Replicas(ReplicasAsked),
 }
@@ -31,12 +31,12 @@ pub struct ReplicasAsked {
     pub groups: Vec<u64>,
 }
 
-/// What a broker says of itself.
+/// A broker's statistics report.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ToldFigures {
     #[prost(string, tag = "1")]
     pub version: String,
-    /// Milliseconds since 1970.
+    /// Milliseconds since the Unix epoch.
     #[prost(int64, tag = "2")]
     pub started_ms: i64,
     #[prost(uint64, tag = "3")]
@@ -45,12 +45,12 @@ pub struct ToldFigures {
     pub disk_total_bytes: u64,
     #[prost(uint64, tag = "5")]
     pub disk_free_bytes: u64,
-    /// Of [`crate::health::Health`].
+    /// From [`crate::health::Health`].
     #[prost(string, repeated, tag = "6")]
     pub reasons: Vec<String>,
     #[prost(string, repeated, tag = "7")]
     pub notes: Vec<String>,
-    /// Partitions that it leads and that lack a replica in sync.
+    /// The number of under-replicated partitions that the broker leads.
     #[prost(uint32, tag = "8")]
     pub behind: u32,
     #[prost(message, repeated, tag = "9")]
@@ -65,23 +65,24 @@ pub struct ToldFigures {
     pub stuck: Vec<ToldStuck>,
     #[prost(message, repeated, tag = "14")]
     pub replicas: Vec<ToldReplica>,
-    /// Partitions that only it can lead, as no other replica is in sync.
+    /// The number of partitions that only this broker can lead, because no other replica is in
+    /// sync.
     #[prost(uint32, tag = "15")]
     pub alone: u32,
 }
 
-/// One figure of the last hour.
+/// One statistic over the last hour.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ToldSeries {
-    /// [`crate::figures::Figure`]; one that is not known is left out.
+    /// A [`crate::figures::Figure`]. Unknown values are ignored.
     #[prost(int32, tag = "1")]
     pub figure: i32,
-    /// Of the last value, in milliseconds since 1970.
+    /// The time of the last value, in milliseconds since the Unix epoch.
     #[prost(int64, tag = "2")]
     pub end_ms: i64,
     #[prost(int64, tag = "3")]
     pub step_ms: i64,
-    /// No number where nobody looked.
+    /// NaN for steps without a sample.
     #[prost(float, repeated, tag = "4")]
     pub values: Vec<f32>,
 }
@@ -90,7 +91,7 @@ pub struct ToldSeries {
 pub struct ToldTraffic {
     #[prost(string, tag = "1")]
     pub topic: String,
-    /// A second.
+    /// Per second.
     #[prost(float, tag = "2")]
     pub records: f32,
     #[prost(float, tag = "3")]
@@ -124,10 +125,10 @@ pub struct ToldReplica {
     pub group: u64,
     #[prost(uint64, tag = "2")]
     pub bytes: u64,
-    /// The offset behind its last record.
+    /// The log end offset.
     #[prost(int64, tag = "3")]
     pub end: i64,
-    /// The offset of its first record; 0 from a build that does not send it.
+    /// The log start offset. 0 from a build that does not send it.
     #[prost(int64, tag = "4")]
     pub start: i64,
 }

@@ -1,5 +1,5 @@
-//! The questions and answers as protocol buffers. Brokers of several versions understand each
-//! other, so numbers of fields never change.
+//! RPC requests and replies as protocol buffers. Brokers of different versions exchange them, so
+//! field numbers never change.
 
 use super::figures::{AskFigures, ToldFigures};
 use super::queues::{AskQueues, ToldQueue, ToldTopic, UseTopic};
@@ -38,7 +38,8 @@ pub enum PeerCall {
     AskFigures(AskFigures),
 }
 
-/// To the coordinator: adds partitions to a transaction, or looks whether they are part of it.
+/// To the transaction coordinator: adds partitions to a transaction, or verifies that they are part
+/// of it.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct AddPartitions {
     #[prost(string, tag = "1")]
@@ -53,7 +54,7 @@ pub struct AddPartitions {
     pub verify_only: bool,
 }
 
-/// To the leader of all of `partitions`: ends a transaction there.
+/// To the leader of all `partitions`: writes the markers that end a transaction.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct WriteMarkers {
     #[prost(int64, tag = "1")]
@@ -70,7 +71,7 @@ pub struct WriteMarkers {
     pub partitions: Vec<TopicIndex>,
 }
 
-/// To the leader of all of `partitions`: hands leadership to their preferred replicas.
+/// To the leader of all `partitions`: transfers leadership to their preferred replicas.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ElectPreferred {
     #[prost(message, repeated, tag = "1")]
@@ -80,18 +81,18 @@ pub struct ElectPreferred {
     pub limit_ms: u32,
 }
 
-/// To the leader of the metadata group: how far its replicas are.
+/// To the metadata leader: requests the progress of the metadata replicas.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct DescribeQuorum {}
 
-/// To any broker: how large the replicas it has are.
+/// To any broker: requests the sizes of its replicas.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ReplicaSizes {}
 
-/// To any broker: a request of a client of Kafka's protocol, who has logged in elsewhere.
+/// To any broker: a Kafka request on behalf of a client that authenticated at another broker.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct AskAsClient {
-    /// Without `User:`.
+    /// The user name without the `User:` prefix.
     #[prost(string, tag = "1")]
     pub user: String,
     /// `ADDRESS:PORT`.
@@ -99,24 +100,24 @@ pub struct AskAsClient {
     pub peer: String,
     #[prost(string, tag = "3")]
     pub listener: String,
-    /// As a client sends it, without its length.
+    /// The request as a client sends it, without the length prefix.
     #[prost(bytes = "bytes", tag = "4")]
     pub frame: Bytes,
-    /// How long there may be no answer.
+    /// How long the caller waits for the response.
     #[prost(uint32, tag = "5")]
     pub limit_ms: u32,
-    /// Whether the answer may be larger than a message: then [`AskRest`] follows.
+    /// Whether the response may exceed one message. The caller then sends [`NextPartRequest`].
     #[prost(bool, tag = "6")]
     pub takes_parts: bool,
 }
 
-/// To a broker of whose answer to [`AskAsClient`] something is left.
+/// Requests the next part of the response to a [`ForwardRequest`].
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct AskRest {
-    /// As [`Told`] has it.
+    /// From [`ForwardResponse`].
     #[prost(uint64, tag = "1")]
     pub number: u64,
-    /// Bytes of the answer that have come.
+    /// The number of response bytes received so far.
     #[prost(uint64, tag = "2")]
     pub from: u64,
 }
@@ -133,21 +134,21 @@ pub struct AppendLetters {
     pub records: Bytes,
 }
 
-/// What the client would be told.
+/// The response to a forwarded request.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Told {
-    /// Without its length; empty where a client gets none.
+    /// The response without its length prefix. Empty if the request has no response.
     #[prost(bytes = "bytes", tag = "1")]
     pub answer: Bytes,
-    /// Why there is none, as one of Kafka's error codes.
+    /// A Kafka error code if the request could not be handled.
     #[prost(int32, tag = "2")]
     pub code: i32,
     #[prost(string, tag = "3")]
     pub reason: String,
-    /// Bytes of the answer that follow.
+    /// The number of response bytes that remain.
     #[prost(uint64, tag = "4")]
     pub left: u64,
-    /// What they can be asked for by.
+    /// The id with which to request the remaining bytes.
     #[prost(uint64, tag = "5")]
     pub number: u64,
 }
@@ -165,27 +166,28 @@ pub struct TopicIndex {
 pub struct PeerReply {
     #[prost(int32, repeated, tag = "1")]
     pub codes: Vec<i32>,
-    /// To [`DescribeQuorum`], from who leads.
+    /// For [`DescribeQuorum`], if this broker is the leader.
     #[prost(message, optional, tag = "16")]
     pub quorum: Option<QuorumRecord>,
-    /// To [`ReplicaSizes`].
+    /// For [`ReplicaSizes`].
     #[prost(message, repeated, tag = "17")]
     pub sizes: Vec<GroupSize>,
-    /// To [`AskAsClient`] and [`AskRest`], and without an answer to [`AppendLetters`].
+    /// For [`ForwardRequest`] and [`NextPartRequest`], and without a body for
+    /// [`AppendDeadLetters`].
     #[prost(message, optional, tag = "18")]
     pub told: Option<Told>,
-    /// To [`AskQueues`].
+    /// For [`AskQueues`].
     #[prost(message, repeated, tag = "19")]
     pub queues: Vec<ToldQueue>,
-    /// To [`UseTopic`].
+    /// For [`UseTopic`].
     #[prost(message, optional, tag = "20")]
     pub topic: Option<ToldTopic>,
-    /// To [`AskFigures`].
+    /// For [`AskFigures`].
     #[prost(message, optional, tag = "31")]
     pub figures: Option<ToldFigures>,
 }
 
-/// [`Quorum`] as one broker tells it another.
+/// The wire form of [`Quorum`].
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct QuorumRecord {
     #[prost(int32, tag = "1")]
@@ -205,17 +207,17 @@ pub struct QuorumRecord {
 pub struct ReplicaRecord {
     #[prost(int32, tag = "1")]
     pub broker: i32,
-    /// One past the last index it has.
+    /// One past the replica's last index.
     #[prost(uint64, optional, tag = "2")]
     pub log_end: Option<u64>,
-    /// Milliseconds since 1970.
+    /// Milliseconds since the Unix epoch.
     #[prost(int64, optional, tag = "3")]
     pub heard_ms: Option<i64>,
     #[prost(int64, optional, tag = "4")]
     pub caught_up_ms: Option<i64>,
 }
 
-/// The bytes one replica takes on its disk.
+/// The size of one replica on disk, in bytes.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct GroupSize {
     #[prost(uint64, tag = "1")]

@@ -1,8 +1,8 @@
-//! What brokers ask each other besides replication, over the stream that replication keeps to each
-//! peer ([`tidelog_replication::Calls`]).
+//! RPCs between brokers other than replication, sent over the replication stream to each peer
+//! ([`tidelog_replication::Calls`]).
 //!
-//! Not over the Kafka protocol: that stream is there, reconnects by itself, knows who is at its
-//! other end, and needs no rights that clients could have as well.
+//! They do not use the Kafka protocol, because that stream already exists, reconnects by itself,
+//! identifies its peer, and needs no permissions that clients could also hold.
 
 pub mod answers;
 mod figures;
@@ -28,10 +28,10 @@ use tidelog_replication::BrokerId;
 
 pub type Outcome = Result<(), ResponseError>;
 
-/// Asks `to`.
+/// Calls broker `to` and returns one outcome per item.
 ///
 /// # Errors
-/// `NETWORK_EXCEPTION` when there is no reply that can be understood.
+/// `NETWORK_EXCEPTION` if there is no valid reply.
 pub async fn call(
     cluster: &Cluster,
     to: BrokerId,
@@ -46,10 +46,10 @@ pub async fn call(
     Ok(reply.codes.into_iter().map(outcome).collect())
 }
 
-/// Asks `to`, for the whole reply.
+/// Calls broker `to` and returns the whole reply.
 ///
 /// # Errors
-/// `NETWORK_EXCEPTION` when there is no reply that can be understood.
+/// `NETWORK_EXCEPTION` if there is no valid reply.
 pub async fn ask(
     cluster: &Cluster,
     to: BrokerId,
@@ -62,16 +62,16 @@ pub async fn ask(
         .call(to, request.encode_to_vec().into(), limit)
         .await
         .map_err(|error| {
-            tracing::debug!("call to another broker: {error}");
+            tracing::debug!("RPC to another broker failed: {error}");
             ResponseError::NetworkException
         })?;
     PeerReply::decode(reply).map_err(|_| ResponseError::NetworkException)
 }
 
-/// What a code of Kafka's means; 0 is success.
+/// Converts a Kafka error code. 0 is success.
 ///
 /// # Errors
-/// What it stands for.
+/// Returns the error that the code stands for.
 pub fn outcome(code: i32) -> Outcome {
     match i16::try_from(code).ok().map(ResponseError::try_from_code) {
         Some(None) if code == 0 => Ok(()),

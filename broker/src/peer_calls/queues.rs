@@ -1,8 +1,8 @@
-//! What brokers ask each other about share groups.
+//! RPC messages for share groups.
 
 use bytes::Bytes;
 
-/// To the leader of all of `partitions`: what a share group has done there, or is to do.
+/// To the leader of all `partitions`: describes or changes a share group's state in them.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct AskQueues {
     #[prost(string, tag = "1")]
@@ -23,16 +23,16 @@ pub struct AskQueue {
 
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum QueueAsked {
-    /// How it is.
+    /// Describes the share partition.
     #[prost(message, tag = "3")]
     Describe(()),
-    /// To begin anew at this offset.
+    /// Resets the start offset.
     #[prost(int64, tag = "4")]
     BeginAt(i64),
-    /// To hand these out once more.
+    /// Redelivers these offsets.
     #[prost(message, tag = "5")]
     OfferAgain(Offsets),
-    /// To forget all.
+    /// Deletes the share partition's state.
     #[prost(message, tag = "6")]
     Forget(()),
 }
@@ -43,7 +43,7 @@ pub struct Offsets {
     pub offsets: Vec<i64>,
 }
 
-/// About one of the partitions, in the order of the request.
+/// The result for one partition, in request order.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ToldQueue {
     /// Kafka's error code; 0 is success.
@@ -51,21 +51,22 @@ pub struct ToldQueue {
     pub code: i32,
     #[prost(string, tag = "2")]
     pub reason: String,
-    /// Of those to be handed out once more, the ones that the log has lost.
+    /// The offsets to redeliver that are no longer in the log.
     #[prost(int64, repeated, tag = "3")]
     pub gone: Vec<i64>,
-    /// How it is, as clients are told: a DescribeShareGroupOffsets response of version 1 with this
-    /// one partition.
+    /// The state as clients see it: a DescribeShareGroupOffsets response of version 1 with this one
+    /// partition.
     #[prost(bytes = "bytes", tag = "4")]
     pub description: Bytes,
 }
 
-/// To a group's coordinator, from a leader to whom somebody comes for the group: it uses the topic.
+/// From a partition leader to a group's coordinator: reports that a member of the group uses the
+/// topic.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct UseTopic {
     #[prost(string, tag = "1")]
     pub group: String,
-    /// Its id.
+    /// The topic id.
     #[prost(bytes = "vec", tag = "2")]
     pub topic: Vec<u8>,
 }
@@ -74,7 +75,7 @@ pub struct UseTopic {
 pub struct ToldTopic {
     #[prost(int32, tag = "1")]
     pub code: i32,
-    /// How many partitions it had when the group came to it.
+    /// The topic's partition count when the group first used it.
     #[prost(int32, tag = "2")]
     pub first_partitions: i32,
 }

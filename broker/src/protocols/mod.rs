@@ -1,5 +1,4 @@
-//! What clients speak. Each protocol turns its requests into calls of
-//! [`partitions`](crate::partitions), [`coordinator`](crate::coordinator) and
-//! [`metadata`](crate::metadata), and has its own errors.
+//! Client protocols. Each translates its requests into calls to [`partitions`](crate::partitions),
+//! [`coordinator`](crate::coordinator) and [`metadata`](crate::metadata), and has its own errors.
 
 pub mod kafka;

@@ -1,8 +1,8 @@
-//! Kafka's protocol.
+//! The Kafka protocol.
 //!
-//! [`connection`] reads requests in order and writes answers in the same order, [`dispatch`] finds
-//! who handles each. Where clients log in, `login` comes first. [`api`] has one file an API, and
-//! says how to add one; [`wire`] what the bytes of requests and answers look like.
+//! [`connection`] reads requests and writes responses in the same order, and [`dispatch`] routes
+//! each request to its handler. On SASL listeners, `authentication` comes first. [`api`] has one
+//! file per API and explains how to add one. [`wire`] encodes and decodes requests and responses.
 //!
 //! [`limits`] bounds one request and its response, and [`memory`] all of them together.
 //! [`open_connections`] closes connections whose credentials are revoked.

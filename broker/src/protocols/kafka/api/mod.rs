@@ -1,8 +1,9 @@
-//! What clients can ask, one file an API.
+//! The Kafka API handlers, one file per API.
 //!
-//! A new one is a file in the room where it belongs, with its request's [`Layout`] and a `handle`
-//! function, and a line for it in that room's `mod.rs`: the request, the newest version served, the
-//! file, and the rights it takes. Layouts and rights cannot be forgotten: it would not compile.
+//! To add an API, create a file in the matching module with the request's [`Layout`] and a `handle`
+//! function. Then add a line to that module's `mod.rs` with the request type, the highest supported
+//! version, the file, and the required permissions. The code does not compile without the layout
+//! and the permissions.
 //!
 //! [`Layout`]: super::wire::layout::Layout
 

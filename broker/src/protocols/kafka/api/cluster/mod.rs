@@ -1,4 +1,4 @@
-//! The cluster and its brokers, and what else clients and brokers tell each other.
+//! APIs for the cluster and its brokers, version negotiation and client telemetry.
 
 pub mod api_versions;
 mod describe_cluster;
