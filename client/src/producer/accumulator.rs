@@ -1,4 +1,4 @@
-//! Records waiting to be sent, in one open batch a partition.
+//! Buffers records in one open batch per partition until the sender takes them.
 
 use super::outcome::{Outcome, Refusal, Teller, Written};
 use super::slot::{Batch, Payload};
@@ -17,20 +17,20 @@ use std::time::Duration;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::Instant;
 
-/// How long batches of a topic stay smaller after one was too large. Later the topic may take more,
-/// or the records compress better.
+/// How long a topic's batch size stays reduced after a batch was rejected as too large. The topic's
+/// limit or the compression ratio may have changed by then.
 const KEPT_SMALL: Duration = Duration::from_secs(300);
 
-/// A batch that is complete and not yet taken by the sender.
+/// A closed batch that the sender has not taken yet.
 #[derive(Debug)]
 pub(super) struct FilledBatch {
-    /// Counts up over all batches, so within a partition it is the order.
+    /// Increases across all batches, and so orders the batches of a partition.
     pub number: u64,
     pub topic: Arc<str>,
     pub partition: i32,
     pub builder: BatchBuilder,
     pub opened_at: Instant,
-    /// Bytes reserved for it in the buffer.
+    /// The buffer bytes reserved for the batch.
     pub reserved_bytes: usize,
     pub teller: Teller,
 }
@@ -38,15 +38,15 @@ pub(super) struct FilledBatch {
 #[derive(Debug)]
 pub(super) struct Accumulator {
     state: Mutex<State>,
-    /// Tells the sender that there is something to look at.
+    /// Wakes the sender.
     pub(super) wake: Notify,
     space: Semaphore,
     buffered: AtomicUsize,
-    /// Callers waiting for room.
+    /// The number of callers waiting for buffer space.
     waiting: AtomicUsize,
     delivered_records: AtomicU64,
     failed: Mutex<Failed>,
-    /// Why the last attempt to send something failed; None after a success.
+    /// The error of the last send attempt; `None` after a success.
     trouble: Mutex<Option<Error>>,
     batch_bytes: usize,
     buffer_bytes: usize,
@@ -63,12 +63,12 @@ struct Failed {
 #[derive(Debug, Default)]
 struct State {
     topics: Vec<Topic>,
-    /// Where each is in `topics`.
+    /// Each topic's index in `topics`.
     by_name: HashMap<Arc<str>, usize>,
-    /// The topic of the last record: the next one often has the same.
+    /// The index of the previous record's topic, which the next record often shares.
     recent: usize,
     filled: VecDeque<FilledBatch>,
-    /// Of every batch whose fate is open, for [`Accumulator::flush`].
+    /// The outcomes of all unfinished batches, for [`Accumulator::flush`].
     outcomes: HashMap<u64, Outcome>,
     next_number: u64,
     spare: Spare,
@@ -79,16 +79,16 @@ struct Topic {
     name: Arc<str>,
     chooser: Chooser,
     partitions: Vec<Place>,
-    /// What its batches may have at most, when larger ones were refused, and until when.
+    /// The reduced batch size after a too-large rejection, and its expiry time.
     small: Option<(usize, Instant)>,
 }
 
-/// Of one partition.
+/// The batching state of one partition.
 #[derive(Debug, Default)]
 struct Place {
     open: Option<Open>,
-    /// Of the batch before: the next one is likely to have as many, and so does not move while it
-    /// grows.
+    /// The size of the previous batch. The next batch preallocates as much, so that it rarely
+    /// reallocates.
     last_bytes: usize,
 }
 
@@ -101,7 +101,7 @@ impl Place {
 }
 
 impl State {
-    /// Where the topic is in `topics`.
+    /// Returns the topic's index in `topics`, adding the topic if necessary.
     fn find(&mut self, name: &Arc<str>) -> usize {
         let same = |topic: &Topic| topic.name == *name;
         if !self.topics.get(self.recent).is_some_and(same) {
@@ -157,21 +157,21 @@ impl Accumulator {
         self.buffer_bytes
     }
 
-    /// Notes how the last attempt to send something went.
+    /// Records the error of the last send attempt, or `None` for a success.
     pub(super) fn set_trouble(&self, error: Option<Error>) {
         *self.trouble.lock() = error;
     }
 
-    /// Why there is no room.
+    /// Explains why the buffer is full.
     pub(super) fn why_full(&self) -> String {
-        let full = "the buffer is full of records that the brokers have not taken";
+        let full = "the buffer is full of records that the brokers have not accepted";
         match &*self.trouble.lock() {
             Some(error) => format!("{full}: {error}"),
             None => full.to_owned(),
         }
     }
 
-    /// Takes room in the buffer if there is some and nobody waits for it already.
+    /// Reserves buffer space if it is available and no other caller is waiting.
     pub(super) fn try_reserve(&self, bytes: usize) -> bool {
         let reserved = self.space.try_acquire_many(bytes as u32);
         reserved.map(|permit| permit.forget()).is_ok() && {
@@ -180,7 +180,7 @@ impl Accumulator {
         }
     }
 
-    /// Waits for room in the buffer, first come first served. False when the producer is closed.
+    /// Waits for buffer space, in FIFO order. Returns `false` if the producer is closed.
     pub(super) async fn reserve(&self, bytes: usize) -> bool {
         struct Waiting<'a>(&'a AtomicUsize);
         impl Drop for Waiting<'_> {
@@ -199,7 +199,7 @@ impl Accumulator {
         true
     }
 
-    /// Tells a batch's fate and gives its room back.
+    /// Publishes a batch's result and releases its buffer space.
     pub(super) fn finish(&self, batch: Batch, outcome: Result<Written, Refusal>) {
         let records = batch.count as u64;
         match &outcome {
@@ -240,8 +240,8 @@ impl Accumulator {
         self.space.add_permits(bytes);
     }
 
-    /// Learns that a batch of the topic was too large with so many bytes before compression. Says
-    /// how many others may have.
+    /// Reduces the topic's batch size after a batch of this uncompressed size was rejected as too
+    /// large. Returns the new size.
     pub(super) fn keep_small(&self, topic: &Arc<str>, refused_bytes: usize) -> usize {
         let mut state = self.state.lock();
         let found = state.find(topic);
@@ -251,13 +251,13 @@ impl Accumulator {
         bytes
     }
 
-    /// The most bytes of a batch of this topic, before compression.
+    /// The topic's current maximum uncompressed batch size.
     fn batch_bytes(&self, topic: &Topic) -> usize {
         topic.small.map_or(self.batch_bytes, |(bytes, _)| bytes)
     }
 
-    /// Appends to the open batch of the record's partition. The `bytes` are reserved already, and
-    /// are given back if this fails.
+    /// Appends a record to the open batch of its partition. `bytes` must already be reserved, and
+    /// is released on failure.
     pub(super) fn append(
         &self,
         record: &Record,
@@ -327,20 +327,21 @@ impl Accumulator {
         Ok(delivery)
     }
 
-    /// Closes every open batch, and returns the outcomes of all batches that are not finished.
+    /// Closes every open batch and returns the outcomes of all unfinished batches.
     pub(super) fn flush(&self) -> Vec<Outcome> {
         let mut state = self.state.lock();
         let state = &mut *state;
         let mut closed: VecDeque<_> = state.places().filter_map(Place::close).collect();
         state.filled.append(&mut closed);
         self.wake.notify_one();
-        // One that someone has seen is not on its way, though it may still be listed.
+        // An outcome that has already been observed is finished, even if it is still listed.
         let open = state.outcomes.values().filter(|o| o.peek().is_none());
         open.cloned().collect()
     }
 
-    /// Takes the batches that are full or have lingered long enough, and says when to look again.
-    /// A batch of a partition that is `busy` with earlier ones goes on growing instead.
+    /// Takes the batches that are full or have lingered long enough, and returns when the next one
+    /// is due. The open batch of a partition that is `busy` with earlier batches keeps growing
+    /// instead.
     pub(super) fn take_due(
         &self,
         now: Instant,
@@ -349,9 +350,9 @@ impl Accumulator {
         let mut next: Option<Instant> = None;
         let mut state = self.state.lock();
         let state = &mut *state;
-        // Callers wait for room, and only open batches could make some: those go without lingering.
-        // While others are on their way they make room; to cut the open ones short each time would
-        // leave smaller and smaller batches.
+        // Skip the linger time only if callers are waiting for buffer space and only open batches
+        // hold it. Batches in flight free space by themselves, and always closing open batches
+        // early would make them ever smaller.
         let open = state.places().filter(|place| place.open.is_some()).count();
         let hurry = self.waiting.load(Ordering::Relaxed) > 0 && open == state.outcomes.len();
         let mut closed = VecDeque::new();

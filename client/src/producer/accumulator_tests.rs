@@ -10,7 +10,7 @@ fn record() -> Record {
     Record::new("t", vec![0; RECORD_BYTES - 100])
 }
 
-/// Room for four records, two of which fill a batch.
+/// Has buffer space for four records, two of which fill a batch.
 fn accumulator() -> Accumulator {
     let config = ProducerConfig::default()
         .with_buffer_bytes(4 * RECORD_BYTES)
@@ -24,10 +24,10 @@ fn put(accumulator: &Accumulator, partition: i32) {
     let record = record().with_partition(partition);
     accumulator
         .append(&record, 0, &partitions(&[true; 2]), RECORD_BYTES)
-        .expect("put in");
+        .expect("append succeeds");
 }
 
-/// The partitions of the batches that may go.
+/// Takes the batches that are due.
 fn due(accumulator: &Accumulator) -> Vec<FilledBatch> {
     accumulator.take_due(Instant::now(), |_, _| false).0.into()
 }
@@ -49,8 +49,8 @@ fn written(accumulator: &Accumulator, filled: FilledBatch) {
     accumulator.finish(batch, Ok(Written::default()));
 }
 
-/// Were they sent whenever somebody waits, each batch would be as small as the room that the one
-/// before it made.
+/// If open batches were sent whenever a caller waits, each would be only as large as the space that
+/// its predecessor freed.
 #[tokio::test]
 async fn open_batches_are_cut_short_only_when_nothing_else_makes_room() {
     let accumulator = accumulator();
@@ -62,7 +62,10 @@ async fn open_batches_are_cut_short_only_when_nothing_else_makes_room() {
     let full = due(&accumulator);
     assert_eq!(full.len(), 1);
     assert_eq!((full[0].partition, full[0].builder.count()), (0, 2));
-    assert!(due(&accumulator).is_empty(), "the full one makes room");
+    assert!(
+        due(&accumulator).is_empty(),
+        "the full batch will free space"
+    );
     for batch in full {
         written(&accumulator, batch);
     }
@@ -82,7 +85,7 @@ fn a_batch_begins_with_the_room_that_the_one_before_it_took() {
     assert!(open.expect("an open batch").batch.builder.room() >= 2 * RECORD_BYTES - 200);
 }
 
-/// The others would be refused as well.
+/// Later batches of the same size would be rejected too.
 #[test]
 fn after_a_batch_that_was_too_large_others_are_smaller_for_a_while() {
     let accumulator = accumulator();
@@ -103,5 +106,8 @@ fn after_a_batch_that_was_too_large_others_are_smaller_for_a_while() {
     for _ in 0..2 {
         put(&accumulator, 1);
     }
-    assert!(due(&accumulator).is_empty(), "there is room for two again");
+    assert!(
+        due(&accumulator).is_empty(),
+        "a batch holds two records again"
+    );
 }

@@ -1,18 +1,18 @@
-//! How records are sent.
+//! Producer settings.
 
 use crate::error::{Error, Result};
 use crate::partitioner::Partitioner;
 use std::time::Duration;
 use tidelog_compression::Compression;
 
-/// Who must have a record before it counts as written.
+/// The acknowledgement required before a record counts as written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Acks {
-    /// Nobody: the broker does not answer, and offsets stay unknown.
+    /// `acks=0`: the broker does not respond, and offsets stay unknown.
     None,
-    /// The leader.
+    /// `acks=1`: the leader has the record.
     Leader,
-    /// Every replica in sync; for Tidelog, a majority on disk.
+    /// `acks=all`: every in-sync replica has the record; with Tidelog, a majority has it on disk.
     #[default]
     All,
 }
@@ -27,42 +27,43 @@ impl Acks {
     }
 }
 
-/// How records are sent.
+/// Producer settings.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct ProducerConfig {
-    /// Who must have a record before it counts as written.
+    /// The acknowledgement required before a record counts as written.
     pub acks: Acks,
-    /// Numbers the batches so that none is written twice or out of order, whatever is sent again.
-    /// Only with [`Acks::All`].
+    /// Adds sequence numbers to batches, so that retries cannot duplicate or reorder records.
+    /// Requires [`Acks::All`].
     pub idempotent: bool,
-    /// Of each batch.
+    /// The compression codec for batches.
     pub compression: Compression,
-    /// Which partition a record goes to that names none.
+    /// Chooses the partition for records that do not specify one.
     pub partitioner: Partitioner,
-    /// A batch is sent when it has this many bytes before compression, or after `linger`. Where a
-    /// topic takes less, batches go again in parts, and later ones are smaller.
+    /// A batch is sent once it reaches this uncompressed size, or after `linger`. If a topic's
+    /// limit is lower, rejected batches are split and resent, and later batches are smaller.
     pub batch_bytes: usize,
     /// How long a batch waits for more records before it is sent.
     pub linger: Duration,
-    /// Records waiting or on their way; [`Producer::send`] waits when they are more.
+    /// The maximum size of the records that are queued or in flight. [`Producer::send`] waits while
+    /// the buffer is full.
     pub buffer_bytes: usize,
-    /// Batches of several partitions travel together up to this size.
+    /// Batches of several partitions share a request up to this size.
     pub request_bytes_max: usize,
-    /// Requests to one broker that are not answered yet; 5 is the most a broker can put in order.
+    /// The maximum number of in-flight requests per broker. Brokers can preserve ordering for at
+    /// most 5.
     pub in_flight_max: usize,
-    /// From [`Producer::send`] to the last attempt.
+    /// The time limit from [`Producer::send`] to the last attempt.
     pub delivery_timeout: Duration,
-    /// Lets the broker create topics that do not exist, if it is set to
-    /// (`auto.create.topics.enable`).
+    /// Lets the broker create missing topics, if it has `auto.create.topics.enable` set.
     pub create_topics: bool,
-    /// Gives records the `traceparent` of the [`TraceContext`](crate::TraceContext) they are sent
-    /// in.
+    /// Adds the `traceparent` header of the current [`TraceContext`](crate::TraceContext) to
+    /// records.
     pub trace: bool,
-    /// Makes the producer transactional: it sends within a [`Transaction`](crate::Transaction), and
-    /// takes over from an earlier producer with the same id.
+    /// Makes the producer transactional. It must then send through a
+    /// [`Transaction`](crate::Transaction), and it fences any earlier producer with the same ID.
     pub transactional_id: Option<String>,
-    /// The coordinator aborts a transaction that is open for longer.
+    /// The coordinator aborts a transaction that stays open longer than this.
     pub transaction_timeout: Duration,
 }
 
@@ -88,7 +89,7 @@ impl Default for ProducerConfig {
 }
 
 impl ProducerConfig {
-    /// Sets [`ProducerConfig::acks`]; anything but [`Acks::All`] also gives up idempotence.
+    /// Sets [`ProducerConfig::acks`]. Any value other than [`Acks::All`] also disables idempotence.
     #[must_use]
     pub fn with_acks(mut self, acks: Acks) -> ProducerConfig {
         self.acks = acks;

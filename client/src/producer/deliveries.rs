@@ -1,4 +1,4 @@
-//! Following every record of a long run.
+//! Tracks the outcome of every record in a long sequence.
 
 use super::Delivery;
 use super::outcome::Fate;
@@ -6,8 +6,8 @@ use crate::error::{Error, Result};
 use futures_util::FutureExt;
 use std::collections::VecDeque;
 
-/// What becomes of many records, in the order in which they were sent. Neighbours of one batch
-/// share their room, so that millions can be followed.
+/// Reports the outcomes of many records in the order in which they were sent. Consecutive records
+/// of a batch share one entry, so millions can be tracked.
 ///
 /// ```no_run
 /// # async fn example(producer: tidelog_client::Producer) -> tidelog_client::Result<()> {
@@ -17,7 +17,7 @@ use std::collections::VecDeque;
 /// for number in 0..1_000_000 {
 ///     deliveries.push(producer.send(Record::new("numbers", number.to_string())).await?);
 ///     while let Some((records, outcome)) = deliveries.next_known() {
-///         // So many more are written, or refused.
+///         // This many more records were written or rejected.
 /// #       let _ = (records, outcome);
 ///     }
 /// }
@@ -27,11 +27,11 @@ use std::collections::VecDeque;
 #[derive(Debug, Default)]
 pub struct Deliveries {
     runs: VecDeque<Run>,
-    /// Of the first run, once it is known.
+    /// The result of the first run's batch, once it is known.
     fate: Option<Fate>,
 }
 
-/// Records that follow each other in one batch.
+/// Consecutive records of one batch.
 #[derive(Debug)]
 struct Run {
     first: Delivery,
@@ -39,7 +39,7 @@ struct Run {
 }
 
 impl Deliveries {
-    /// Follows another record, which was sent after the others.
+    /// Tracks another record, which must have been sent after those already tracked.
     pub fn push(&mut self, delivery: Delivery) {
         match self.runs.back_mut() {
             Some(run)
@@ -55,18 +55,18 @@ impl Deliveries {
         }
     }
 
-    /// What became of the records that were sent first, and of how many of them; they are followed
-    /// no longer. None while that is not known, whatever became of later ones.
+    /// Removes the oldest tracked records and returns their count and outcome. Returns `None` while
+    /// that outcome is unknown, even if later records have completed.
     pub fn next_known(&mut self) -> Option<(u64, Result<()>)> {
         let run = self.runs.front_mut()?;
         if self.fate.is_none() {
             let known = (&mut run.first.outcome).now_or_never()?;
-            // The sending task ended with the batch in its hands.
+            // The sender task ended before completing the batch.
             self.fate = Some(known.unwrap_or_else(|_| Fate::Whole(Err(Error::Closed.into()))));
         }
         let (count, outcome) = match self.fate.as_ref()? {
             Fate::Whole(Ok(_)) => (run.count, Ok(())),
-            // Each may have a cause of its own.
+            // Each record may have its own error.
             fate => (1, fate.of_record(run.first.index).map(drop)),
         };
         run.first.index += count;
@@ -94,7 +94,7 @@ mod tests {
         }
     }
 
-    /// What is known by now: records, and the broker's code if they were refused.
+    /// Returns the outcomes known so far: record counts, with the error code if they were rejected.
     fn known(deliveries: &mut Deliveries) -> Vec<(u64, Option<ErrorCode>)> {
         let mut known = Vec::new();
         while let Some((records, outcome)) = deliveries.next_known() {

@@ -1,4 +1,4 @@
-//! What became of a batch, and how those learn of it who wait for its records.
+//! The result of a batch, and its delivery to the callers that wait for its records.
 
 use crate::error::{Error, Result};
 use futures_util::FutureExt;
@@ -12,8 +12,8 @@ use uuid::Uuid;
 /// Where a batch was written.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Written {
-    /// The topic that the broker answered for; nil when it was told the topic's name, or did not
-    /// answer.
+    /// The topic ID in the response; nil if the request used the topic name or there was no
+    /// response.
     pub topic_id: Uuid,
     pub base_offset: Option<i64>,
 }
@@ -22,7 +22,7 @@ pub(super) struct Written {
 #[derive(Debug, Clone)]
 pub(super) struct Refusal {
     pub error: Error,
-    /// Of the records that are to blame, by their index, if the broker names them.
+    /// The errors of individual records by index, if the broker identified them.
     blamed: Arc<BTreeMap<i32, Error>>,
 }
 
@@ -43,16 +43,16 @@ impl From<Error> for Refusal {
 
 type Parts = BTreeMap<i32, Result<Written, Refusal>>;
 
-/// What became of the records of a batch.
+/// The result for the records of a batch.
 #[derive(Debug, Clone)]
 pub(super) enum Fate {
     Whole(Result<Written, Refusal>),
-    /// It went in parts: of each, by the index of its first record.
+    /// The batch was split: each part's result, keyed by the index of its first record.
     Parts(Arc<Parts>),
 }
 
 impl Fate {
-    /// Topic and offset of the record of this index.
+    /// Returns the topic ID and offset of the record at `index`.
     pub(super) fn of_record(&self, index: i32) -> Result<(Uuid, Option<i64>)> {
         let (first, part) = match self {
             Fate::Whole(whole) => (0, whole),
@@ -75,7 +75,7 @@ impl Fate {
     }
 
     /// # Errors
-    /// The first, when not all of it was written.
+    /// Returns the first error if any part was not written.
     pub(super) fn check(&self) -> Result<()> {
         let check = |part: &Result<Written, Refusal>| match part {
             Ok(_) => Ok(()),
@@ -88,18 +88,18 @@ impl Fate {
     }
 }
 
-/// Resolves when the fate of all records of a batch is known.
+/// Resolves when the results of all records of a batch are known.
 pub(super) type Outcome = Shared<oneshot::Receiver<Fate>>;
 
-/// Tells those who wait for a batch what became of it. The parts of one share it.
+/// Publishes a batch's result to its waiters. The parts of a split batch share one notifier.
 #[derive(Debug, Clone)]
 pub(super) struct Teller(Arc<Mutex<Untold>>);
 
 #[derive(Debug)]
 struct Untold {
-    /// None once it is told.
+    /// `None` once the result has been sent.
     sender: Option<oneshot::Sender<Fate>>,
-    /// Parts whose fate is open.
+    /// The number of parts without a result.
     open: usize,
     told: Parts,
 }
@@ -115,12 +115,13 @@ impl Teller {
         (Teller(Arc::new(Mutex::new(untold))), outcome.shared())
     }
 
-    /// One part now goes as so many.
+    /// Records that one part has been split into `parts` parts.
     pub(super) fn split(&self, parts: usize) {
         self.0.lock().open += parts - 1;
     }
 
-    /// Notes the fate of the part that begins with record `first`. True when that was the last one.
+    /// Records the result of the part that starts at record `first`. Returns `true` if it was the
+    /// last part.
     pub(super) fn tell(&self, first: i32, part: Result<Written, Refusal>) -> bool {
         let mut untold = self.0.lock();
         untold.open -= 1;
@@ -134,7 +135,7 @@ impl Teller {
             Fate::Parts(Arc::new(std::mem::take(&mut untold.told)))
         };
         if let Some(sender) = untold.sender.take() {
-            // Nobody may wait for it.
+            // There may be no waiter.
             let _ = sender.send(fate);
         }
         true
@@ -156,7 +157,7 @@ mod tests {
     #[test]
     fn each_record_learns_of_the_part_that_it_went_in() {
         let (teller, outcome) = Teller::new();
-        // Records 0 to 3, 4, and the others.
+        // Split into records 0 to 3, record 4, and the rest.
         teller.split(2);
         teller.split(2);
         assert!(!teller.tell(5, at(104)));

@@ -1,4 +1,5 @@
-//! One Produce request: batches of several partitions to one broker, and the answer for each.
+//! Sends one Produce request with batches of several partitions, and maps the response to each
+//! batch.
 
 use super::ProducerConfig;
 use super::outcome::{Refusal, Written};
@@ -17,11 +18,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// From this version on topics are named by their id.
+/// The first version that identifies topics by ID.
 const FIRST_VERSION_BY_ID: i16 = 13;
-/// Later versions add the partition to the transaction by themselves (TV2).
+/// Later versions implicitly add the partition to the transaction (transaction version 2).
 const LAST_VERSION_OF_FIRST: i16 = 11;
-/// How long after the broker's own time limit an answer is still awaited.
+/// How long to wait for a response beyond the timeout sent to the broker.
 const ANSWER_GRACE: Duration = Duration::from_secs(5);
 
 /// One batch in a request.
@@ -34,10 +35,10 @@ pub(super) struct Part {
     pub batch: Batch,
 }
 
-/// What became of one batch of a request.
+/// Each batch of a request with its result.
 pub(super) type Answered = Vec<(Batch, Result<Written, Refusal>)>;
 
-/// Queues the request at once; the future resolves with its answers.
+/// Queues the request immediately. The future resolves to the result of each batch.
 pub(super) fn send(
     connection: &Connection,
     parts: Vec<Part>,
@@ -168,7 +169,7 @@ fn read_answer(
             topic_id,
             base_offset: (answer.base_offset >= 0).then_some(answer.base_offset),
         }),
-        // Written by an earlier attempt, too long ago for the broker to know where.
+        // An earlier attempt wrote the batch, too long ago for the broker to know its offset.
         Some(ErrorCode::DUPLICATE_SEQUENCE_NUMBER) => Ok(Written {
             topic_id,
             base_offset: None,

@@ -1,4 +1,4 @@
-//! The task that sends batches, and decides what a failure means for them.
+//! The background task that sends batches and handles their failures.
 
 mod hanging;
 mod too_large;
@@ -28,7 +28,7 @@ use tokio::time::{Instant, sleep_until};
 use too_large::Divided;
 use unreachable::Unreachable;
 
-/// A batch that compresses from this size on does so off the async workers.
+/// Batches of at least this size are compressed on a blocking thread.
 const PACK_INLINE_BYTES_MAX: usize = 16 << 10;
 
 pub(super) struct Sender {
@@ -41,23 +41,24 @@ pub(super) struct Sender {
     connections: HashMap<i32, Connection>,
     connecting: HashSet<i32>,
     unreachable: Unreachable,
-    /// Requests on their way, by broker.
+    /// The in-flight requests per broker.
     in_flight: HashMap<i32, OnTheirWay>,
-    /// Given to partitions that have none.
+    /// The producer ID for partitions that do not have one yet.
     producer: Option<ProducerMark>,
     asking_producer: bool,
     transactional: Option<Arc<Transactional>>,
-    /// The coordinator is being told of partitions of the transaction.
+    /// Whether an AddPartitionsToTxn request is in flight.
     adding: bool,
     refresh_at: Option<Instant>,
     refreshing: bool,
     backoff: Backoff,
     waits: Waits,
-    /// Where the next round over the partitions starts, so that none starves.
+    /// The index at which the next round over the partitions starts. It rotates so that no
+    /// partition starves.
     turn: usize,
 }
 
-/// Something the sender waits for has come.
+/// The completion of a background operation.
 enum Event {
     Packed(usize, BatchId, std::io::Result<ClosedBatch>),
     Divided(usize, BatchId, Divided),
@@ -65,7 +66,7 @@ enum Event {
     Connected(i32, Result<Connection>),
     Answered(i32, Answered),
     Refreshed(Result<()>),
-    /// Partitions to the transaction of this number.
+    /// The result of adding partitions to the transaction with this number.
     Added(u64, Result<()>),
 }
 
@@ -101,12 +102,13 @@ impl Sender {
         }
     }
 
-    /// Runs until the producer aborts it.
+    /// Runs until the producer aborts the task.
     pub(super) async fn run(mut self) {
         loop {
             let now = Instant::now();
             let next_due = self.take_batches(now);
-            // After the batches: those of a transaction are put in after its mark is set.
+            // This must follow `take_batches`: a transaction's batches are appended after its
+            // producer stamp is set.
             self.take_new_mark();
             self.discard();
             self.give_up_late(now);
@@ -188,7 +190,8 @@ impl Sender {
         })
     }
 
-    /// Fails what waits past its deadline. What is on its way is judged when it comes back.
+    /// Fails queued batches that are past their deadline. In-flight batches are checked when their
+    /// request completes.
     fn give_up_late(&mut self, now: Instant) {
         for slot in 0..self.slots.len() {
             while let Some(batch) = self.slots[slot].queue.pop_front_if(|b| b.deadline <= now) {
@@ -232,7 +235,7 @@ impl Sender {
                 continue;
             }
             let failed = self.slots[slot].close_gap();
-            // The old id must not be used for this partition again.
+            // The old producer ID must not be used for this partition again.
             self.producer = None;
             for (batch, error) in failed {
                 self.fail(batch, error);
@@ -275,7 +278,7 @@ impl Sender {
             .unwrap_or(now + self.cluster.config().metadata_age_max)
     }
 
-    /// Sends to every broker what may go now.
+    /// Sends all batches that are ready to their leaders.
     fn send_all(&mut self, now: Instant) {
         let count = self.slots.len();
         let mut requests: HashMap<i32, (Vec<Part>, usize)> = HashMap::new();
@@ -319,15 +322,17 @@ impl Sender {
         for (leader, (parts, _)) in requests {
             more |= self.send_request(leader, parts, now);
         }
-        // One batch a partition goes in one request; another round takes the next ones.
+        // A request carries at most one batch per partition, so run another round for the rest.
         if more {
             self.accumulator.wake.notify_one();
         }
     }
 
-    /// Whether the slot's next batch can go to its leader, getting what is missing for that.
+    /// Whether the partition's next batch can be sent to its leader. Starts acquiring anything that
+    /// is missing, such as a producer ID or a connection.
     fn ready(&mut self, slot: usize, leader: i32, now: Instant) -> bool {
-        // Without numbers the broker cannot restore the order, so one at a time.
+        // Without sequence numbers the broker cannot enforce the order, so send one batch at a
+        // time.
         let in_flight_max = if self.config.idempotent {
             self.config.in_flight_max
         } else {
@@ -371,12 +376,12 @@ impl Sender {
         false
     }
 
-    /// True when more may follow at once.
+    /// Returns `true` if a request was sent and more may follow immediately.
     fn send_request(&mut self, leader: i32, parts: Vec<Part>, now: Instant) -> bool {
         let Some(connection) = self.connections.get(&leader).filter(|_| !parts.is_empty()) else {
             return false;
         };
-        // A late batch must not hold its caller longer than promised.
+        // The request must not outlast the earliest delivery deadline of its batches.
         let deadline = parts.iter().map(|part| part.batch.deadline).min();
         let left = deadline.map_or(self.cluster.config().request_timeout, |deadline| {
             deadline.saturating_duration_since(now)
@@ -450,7 +455,7 @@ impl Sender {
     fn packed(&mut self, slot: usize, id: BatchId, packed: std::io::Result<ClosedBatch>) {
         let queue = &mut self.slots[slot].queue;
         let Ok(at) = queue.binary_search_by_key(&id, |batch| batch.id) else {
-            // It was given up meanwhile.
+            // The batch has failed in the meantime.
             return;
         };
         match packed {
@@ -470,8 +475,8 @@ impl Sender {
         self.nothing_can_be_sent(error);
     }
 
-    /// Notes why for the batches that wait, and looks at the cluster anew; gives them up when that
-    /// cannot help.
+    /// Records the error on the queued batches and schedules a metadata refresh. Fails the batches
+    /// instead if the error is not retriable.
     fn nothing_can_be_sent(&mut self, error: &Error) {
         tracing::debug!("producer: {error}");
         if !error.is_transient() {
@@ -488,7 +493,7 @@ impl Sender {
         self.want_refresh();
     }
 
-    /// Notes why the first batch of a partition still waits.
+    /// Records why a partition's first batch is still queued.
     fn note(&mut self, slot: usize, error: &Error) {
         if let Some(batch) = self.slots[slot].queue.front_mut() {
             batch.causes.note(error, &self.waits);
@@ -496,7 +501,7 @@ impl Sender {
         }
     }
 
-    /// Says what the partition has where its leader only says that this is too little.
+    /// Adds the in-sync replica count to a bare not-enough-replicas error.
     fn explain(&self, slot: usize, error: Error) -> Error {
         let slot = &self.slots[slot];
         match error {
@@ -508,7 +513,7 @@ impl Sender {
                 let led = self.cluster.leader(&slot.topic, slot.partition);
                 let in_sync = led.map_or(0, |(_, partition, _)| partition.in_sync.len());
                 let message = format!(
-                    "{} wants more replicas in sync than {in_sync} (min.insync.replicas)",
+                    "{} has {in_sync} in-sync replicas, fewer than min.insync.replicas",
                     slot.topic
                 );
                 Error::Broker {
@@ -554,8 +559,9 @@ impl Sender {
             return self.give_up(batch, refusal);
         }
         if lost_count && self.config.idempotent {
-            // Either an earlier batch is still to be sent again, or the broker knows nothing of the
-            // earlier ones: then this one was not written, and goes under a new producer id.
+            // Either an earlier batch has yet to be resent, or the broker has no state for the
+            // earlier batches. In the latter case this batch was not written, and is resent under a
+            // new producer ID.
             slot.gap |= !slot.has_earlier(batch.id);
         } else if passes {
             batch.maybe_written |= true;
@@ -568,7 +574,7 @@ impl Sender {
         let slot = &mut self.slots[at];
         slot.retry_at = Some(Instant::now() + pause);
         tracing::debug!(
-            "batch {:?} of {}-{} goes again: {error}",
+            "retrying batch {:?} of {}-{}: {error}",
             batch.id,
             slot.topic,
             slot.partition,

@@ -1,16 +1,17 @@
-//! What the sender keeps of one partition: its batches in order, and the numbers they carry.
+//! The sender's state for one partition: its batches in order, and their sequence numbers.
 //!
-//! A batch is numbered when it is first sent and keeps its number whatever is sent again, so the
-//! broker can tell a repetition from a gap. After a passing failure nothing of the partition is
-//! sent until all that is on its way has come back; then everything goes again from the lowest
-//! number. When a numbered batch is given up, the numbers after it would show a gap: the partition
-//! then goes on under a new producer id. A batch that may have been written under the old id must
-//! not be sent under the new one, for the broker could not recognise it; it fails as
-//! [`Error::Uncertain`].
+//! A batch gets its sequence number when it is first sent and keeps it across retries, so the
+//! broker can distinguish a duplicate from a gap. After a retriable failure, nothing is sent for
+//! the partition until all in-flight batches have completed; sending then resumes from the lowest
+//! sequence number.
 //!
-//! The first batch under a producer id goes alone. Apache Kafka takes any number from a producer
-//! that it does not know (KIP-360): were the first one refused while the partition is being set up,
-//! and the second one written, the first could never follow.
+//! Abandoning a sequenced batch would leave a gap, so the partition continues under a new producer
+//! ID. A batch that may have been written under the old ID must not be resent under the new one,
+//! because the broker could not recognize the duplicate; it fails with [`Error::Uncertain`].
+//!
+//! The first batch under a producer ID is sent alone. Apache Kafka accepts any sequence number from
+//! an unknown producer (KIP-360), so if the first batch were rejected while the partition is being
+//! created and the second accepted, the first could never be written.
 
 use super::outcome::Teller;
 use crate::batch::{ClosedBatch, ProducerMark, remark};
@@ -21,11 +22,11 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// Which batch of the producer, and which part of it. Within a partition this is the order.
+/// Identifies a batch or a part of a split batch, and orders the batches of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct BatchId {
     pub number: u64,
-    /// The index of its first record in the whole batch.
+    /// The index of the part's first record in the original batch.
     pub first: i32,
 }
 
@@ -35,53 +36,54 @@ impl BatchId {
     }
 }
 
-/// The bytes of a batch on its way from records to the wire.
+/// The encoding stage of a batch.
 #[derive(Debug)]
 pub(super) enum Payload {
-    /// Being compressed, or divided.
+    /// Being compressed or split.
     Packing,
     Packed(ClosedBatch),
     Sealed(Bytes),
 }
 
-/// A batch in the sender's hands.
+/// A batch owned by the sender.
 #[derive(Debug)]
 pub(super) struct Batch {
     pub id: BatchId,
     pub slot: usize,
     pub payload: Payload,
     pub count: i32,
-    /// Its size before compression.
+    /// The uncompressed size in bytes.
     pub plain_bytes: usize,
-    /// None until first sent, and again when the partition changes its producer id.
+    /// `None` until the batch is first sent, and again after the partition changes its producer ID.
     pub mark: Option<ProducerMark>,
-    /// An attempt ended without an answer that says it was not written.
+    /// Whether an attempt ended without a response that rules out a write.
     pub maybe_written: bool,
     pub deadline: Instant,
     pub reserved_bytes: usize,
     pub teller: Teller,
-    /// Why the attempts so far have failed.
+    /// The errors of the attempts so far.
     pub causes: Causes,
 }
 
-/// One partition.
+/// The sender's state for one partition.
 #[derive(Debug)]
 pub(super) struct Slot {
     pub topic: Arc<str>,
     pub partition: i32,
-    /// Waiting, in order.
+    /// The queued batches, in order.
     pub queue: VecDeque<Batch>,
-    /// On their way, by id.
+    /// The IDs of the batches in flight.
     pub in_flight: BTreeSet<BatchId>,
-    /// The broker that those went to.
+    /// The broker that the in-flight batches were sent to.
     pub in_flight_to: Option<i32>,
-    /// Producer id, epoch, and the next sequence number.
+    /// The producer ID, epoch and next sequence number.
     pub producer: Option<ProducerMark>,
-    /// The id under which the leader has written something of this producer.
+    /// The producer ID under which the leader has accepted a batch.
     pub known_as: Option<i64>,
-    /// Nothing is sent until `in_flight` is empty and this has passed.
+    /// Nothing is sent until `in_flight` is empty and this time has passed.
     pub retry_at: Option<Instant>,
-    /// A numbered batch was given up: take a new producer id once `in_flight` is empty.
+    /// Whether a sequenced batch was abandoned. A new producer ID is needed once `in_flight` is
+    /// empty.
     pub gap: bool,
 }
 
@@ -100,16 +102,16 @@ impl Slot {
         }
     }
 
-    /// Whether its next batch may go to broker `leader` now.
+    /// Whether the next batch may be sent to broker `leader` now.
     pub(super) fn may_send(&self, leader: i32, in_flight_max: usize, now: Instant) -> bool {
         let settled = self.in_flight.is_empty();
-        // A broker takes any number from a producer it does not know: the second batch without the
-        // first.
+        // A broker accepts any sequence number from an unknown producer, so it could accept the
+        // second batch without the first.
         let known = self.producer.map(|p| p.id) == self.known_as;
         if (self.retry_at.is_some() || self.gap || !known) && !settled {
             return false;
         }
-        // Two brokers keep no order between them.
+        // Requests to two different brokers are not ordered.
         let same_broker = settled || self.in_flight_to == Some(leader);
         same_broker
             && !self.gap
@@ -118,7 +120,7 @@ impl Slot {
             && self.queue.front().is_some_and(Batch::is_packed)
     }
 
-    /// Takes the first batch, numbered and sealed. Call only when [`Slot::may_send`].
+    /// Takes the first batch, sequenced and sealed. Call only if [`Slot::may_send`] holds.
     pub(super) fn take(&mut self, leader: i32, idempotent: bool) -> Option<(Batch, Bytes)> {
         let mut batch = self.queue.pop_front()?;
         let mark = match (batch.mark, &mut self.producer) {
@@ -137,20 +139,20 @@ impl Slot {
         Some((batch, bytes))
     }
 
-    /// Whether a batch before `id` is still without an answer.
+    /// Whether a batch before `id` is still queued or in flight.
     pub(super) fn has_earlier(&self, id: BatchId) -> bool {
         let waiting = self.queue.front().is_some_and(|batch| batch.id < id);
         waiting || self.in_flight.first().is_some_and(|&first| first < id)
     }
 
-    /// Puts a batch back where it belongs.
+    /// Inserts a batch into the queue in order.
     pub(super) fn put_back(&mut self, batch: Batch) {
         let at = self.queue.partition_point(|other| other.id < batch.id);
         self.queue.insert(at, batch);
     }
 
-    /// Once nothing is on its way, closes a gap: batches that were never written wait for a new
-    /// producer id, the others are returned as failed.
+    /// Closes a sequence gap once nothing is in flight. Batches that were definitely not written
+    /// wait for a new producer ID; the others are returned as failed.
     pub(super) fn close_gap(&mut self) -> Vec<(Batch, Error)> {
         if !self.gap || !self.in_flight.is_empty() {
             return Vec::new();
@@ -176,14 +178,14 @@ impl Slot {
         Error::Uncertain {
             topic: self.topic.to_string(),
             partition: self.partition,
-            reason: reason.unwrap_or_else(|| "a batch before them was given up".to_owned()),
+            reason: reason.unwrap_or_else(|| "an earlier batch failed".to_owned()),
         }
     }
 }
 
 impl Batch {
-    /// These parts of its records, in its place and under the numbers that the records had. Each
-    /// comes with its size before compression.
+    /// Replaces the batch with the given parts, which keep its queue position and its records'
+    /// sequence numbers. Each part comes with its uncompressed size.
     pub(super) fn into_parts(self, packed: Vec<(ClosedBatch, usize)>) -> Vec<Batch> {
         self.teller.split(packed.len());
         let share = self.reserved_bytes / packed.len();
@@ -216,7 +218,7 @@ impl Batch {
         !matches!(self.payload, Payload::Packing)
     }
 
-    /// None while it is being compressed.
+    /// Returns `None` while the batch is being compressed.
     fn seal(&mut self, mark: ProducerMark) -> Option<Bytes> {
         let bytes = match std::mem::replace(&mut self.payload, Payload::Packing) {
             Payload::Packing => return None,
@@ -282,21 +284,21 @@ mod tests {
         assert_eq!(
             [&a, &b, &c].map(sequence),
             [i32::MAX, 0, 1],
-            "numbers go on from 0 after the largest"
+            "sequence numbers wrap to 0"
         );
         assert!(slot.may_send(1, 5, now) && !slot.may_send(1, 3, now));
         assert!(
             !slot.may_send(2, 5, now),
-            "another broker while some are on their way"
+            "must not switch brokers while batches are in flight"
         );
 
-        // The second comes back first, then the first; the third is written.
+        // The second batch fails first, then the first; the third is written.
         slot.retry_at = Some(now);
         for batch in [b, a] {
             slot.in_flight.remove(&batch.id);
             slot.put_back(batch);
         }
-        assert!(!slot.may_send(1, 5, now), "one is still on its way");
+        assert!(!slot.may_send(1, 5, now), "one batch is still in flight");
         assert!(slot.has_earlier(c.id));
         slot.in_flight.remove(&c.id);
         assert!(!slot.may_send(1, 5, now - Duration::from_millis(1)));
@@ -314,12 +316,12 @@ mod tests {
         let (a, _) = slot.take(1, true).unwrap();
         let (mut b, _) = slot.take(1, true).unwrap();
         let (c, _) = slot.take(1, true).unwrap();
-        // The first is given up.
+        // The first batch is abandoned.
         slot.gap = true;
         slot.in_flight.remove(&a.id);
         assert!(
             slot.close_gap().is_empty() && slot.gap,
-            "two are still on their way"
+            "two batches are still in flight"
         );
         b.maybe_written = true;
         for batch in [b, c] {
@@ -351,7 +353,10 @@ mod tests {
         let mut slot = slot();
         slot.known_as = Some(4);
         let (first, _) = slot.take(1, true).unwrap();
-        assert!(!slot.may_send(1, 5, now), "the first may yet be refused");
+        assert!(
+            !slot.may_send(1, 5, now),
+            "the first batch may still be rejected"
+        );
         slot.in_flight.remove(&first.id);
         slot.put_back(first);
         let (first, _) = slot.take(1, true).unwrap();
@@ -363,7 +368,7 @@ mod tests {
         slot.producer = slot.producer.map(|p| ProducerMark { epoch: 1, ..p });
         assert!(
             slot.may_send(1, 5, now),
-            "it knows the producer, whatever the epoch"
+            "the broker knows the producer regardless of its epoch"
         );
     }
 

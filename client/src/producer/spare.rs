@@ -1,20 +1,20 @@
-//! Buffers of batches that are done with, for later ones: new memory for each would cost more than
-//! to fill it, as the system takes large buffers back and clears them anew.
+//! Recycles the buffers of finished batches. Allocating a buffer costs more than filling it,
+//! because large buffers are returned to the operating system and zeroed again.
 
 use bytes::Bytes;
 
-/// Bytes of all buffers that are kept.
+/// The maximum total capacity of the pooled buffers.
 const BYTES_MAX: usize = 8 << 20;
 
 #[derive(Debug, Default)]
 pub(super) struct Spare {
-    /// Empty.
+    /// The pooled buffers, all empty.
     buffers: Vec<Vec<u8>>,
     bytes: usize,
 }
 
 impl Spare {
-    /// An empty buffer; a new one has room for so many bytes.
+    /// Returns an empty buffer: a pooled one, or a new one with this capacity.
     pub(super) fn take(&mut self, bytes: usize) -> Vec<u8> {
         let Some(buffer) = self.buffers.pop() else {
             return Vec::with_capacity(bytes);
@@ -23,13 +23,13 @@ impl Spare {
         buffer
     }
 
-    /// Keeps the buffer of a batch, unless someone still has it or there are enough.
+    /// Pools a batch's buffer, unless it is still shared or the pool is full.
     pub(super) fn give_back(&mut self, mut batch: Bytes) {
         if !batch.is_unique() {
             return;
         }
-        // Else all its bytes would be copied to where they are; without any the buffer would be
-        // given up.
+        // Truncate first, or `Vec::from` would copy every byte onto itself. Truncating to 0 would
+        // release the buffer.
         batch.truncate(1);
         let mut buffer = Vec::from(batch);
         buffer.clear();

@@ -23,16 +23,16 @@ use tidelog_compression::Compression;
 const BATCH_BYTES_MAX: usize = 10_000;
 const INVALID_RECORD: ErrorCode = ErrorCode(87);
 
-/// A partition that takes batches up to a size, of each producer in the order of their numbers; the
-/// first may have any number, as with Apache Kafka.
+/// A mock partition that limits the batch size and enforces sequence order per producer. As in
+/// Apache Kafka, a producer's first batch may have any sequence number.
 #[derive(Debug, Default)]
 struct Log {
     producers: i64,
-    /// By producer.
+    /// The next expected sequence number per producer ID.
     next_numbers: HashMap<i64, i32>,
-    /// What the values begin with.
+    /// The first four bytes of each written value.
     names: Vec<String>,
-    /// Batches that were too large.
+    /// The number of batches rejected as too large.
     refused: usize,
 }
 
@@ -85,7 +85,7 @@ impl Log {
         ProduceResponse::default().with_responses(vec![topic])
     }
 
-    /// Else a code, and the indexes of the records that are to blame.
+    /// Appends a batch, or returns an error code and the indexes of the invalid records.
     fn write(&mut self, batch: &Bytes) -> Result<(), (ErrorCode, Vec<i32>)> {
         if batch.len() > BATCH_BYTES_MAX {
             self.refused += 1;
@@ -127,7 +127,7 @@ async fn producer(config: ProducerConfig) -> (Producer, Arc<Mutex<Log>>) {
     (Producer::new(client, config).await.unwrap(), log)
 }
 
-/// Text that begins with the number and does not become much smaller.
+/// Returns poorly compressible text that starts with the number.
 fn value(number: usize, bytes: usize) -> String {
     let mut random = number as u64 + 1;
     let letters = std::iter::repeat_with(|| {
@@ -176,7 +176,7 @@ async fn batches_that_are_too_large_go_in_parts_and_in_order() {
         let expected = names((0..200).filter(|&number| number != TOO_LARGE));
         assert_eq!(log.lock().names, expected);
 
-        // Later batches fit at once.
+        // Later batches fit on the first attempt.
         let refused = log.lock().refused;
         assert!(refused > 1);
         for number in 200..400 {
@@ -232,7 +232,7 @@ async fn records_that_are_to_blame_are_told_from_others_of_their_batch() {
     }
 }
 
-/// What is told while records wait, and what the error says in the end.
+/// Checks both the wait hook's notifications and the final error.
 #[tokio::test(start_paused = true)]
 async fn a_topic_that_lacks_replicas_is_named_while_records_wait_and_when_they_are_given_up() {
     let mut log = Log::default();
@@ -254,7 +254,7 @@ async fn a_topic_that_lacks_replicas_is_named_while_records_wait_and_when_they_a
     let producer = Producer::new(client, config).await.unwrap();
     let delivery = producer.send(Record::new("t", "v")).await.unwrap();
     let error = delivery.await.unwrap_err().to_string();
-    let cause = "t wants more replicas in sync than 0 (min.insync.replicas)";
+    let cause = "t has 0 in-sync replicas, fewer than min.insync.replicas";
     assert!(error.contains(cause), "{error}");
     let causes = heard.causes.lock();
     assert!(causes.iter().any(|told| told.contains(cause)), "{causes:?}");

@@ -1,17 +1,19 @@
-//! Brokers that hang: they keep their connections open and answer nothing, while another broker has
-//! become the leader. Waiting for the request timeout would hold the producer for half a minute.
+//! Detects stalled brokers, which keep their connections open without responding while another
+//! broker has become the leader. Waiting for the request timeout would block the producer for 30
+//! seconds.
 
 use super::Sender;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Requests to one broker without an answer yet.
+/// The in-flight requests to one broker.
 #[derive(Debug, Default)]
 pub(super) struct OnTheirWay {
     count: usize,
-    /// When to ask whether the broker still leads what was sent to it. Some while `count` > 0.
+    /// When to check whether the broker still leads the partitions sent to it. `Some` while
+    /// `count` > 0.
     overdue_at: Option<Instant>,
-    /// It has answered nothing since it was overdue.
+    /// Whether the broker has not responded since it became overdue.
     silent: bool,
 }
 
@@ -35,7 +37,7 @@ impl OnTheirWay {
         self.silent = false;
     }
 
-    /// Whether it has just become, or still is, overdue; then it is asked about again later.
+    /// Whether the broker is overdue. If so, schedules the next check for `again_at`.
     fn check(&mut self, now: Instant, again_at: Instant) -> bool {
         let overdue = self.overdue_at.is_some_and(|at| at <= now);
         if overdue {
@@ -47,12 +49,12 @@ impl OnTheirWay {
 }
 
 impl Sender {
-    /// How long an answer may take before the leader is asked for.
+    /// How long a response may take before the leader is rechecked.
     pub(super) fn patience(&self) -> Duration {
         self.cluster.config().metadata_timeout / 2
     }
 
-    /// Looks at the cluster anew when a broker is overdue.
+    /// Schedules a metadata refresh if a broker is overdue.
     pub(super) fn look_after_overdue(&mut self, now: Instant) {
         let again_at = now + self.patience();
         let mut overdue = false;
@@ -64,8 +66,8 @@ impl Sender {
         }
     }
 
-    /// Gives up connections to silent brokers that no longer lead what was sent to them: it then
-    /// goes to the new leader, which tells repetitions by their numbers.
+    /// Closes connections to stalled brokers that no longer lead the partitions sent to them. The
+    /// batches are then resent to the new leader, which detects duplicates by sequence number.
     pub(super) fn leave_deposed(&mut self) {
         for slot in self.slots.iter().filter(|slot| !slot.in_flight.is_empty()) {
             let leader = self.cluster.leader(&slot.topic, slot.partition);
@@ -77,7 +79,7 @@ impl Sender {
                 && silent
                 && leader != to
             {
-                connection.close("it does not answer, and leads the partition no more");
+                connection.close("the broker is not responding and no longer leads the partition");
             }
         }
     }

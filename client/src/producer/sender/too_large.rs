@@ -1,6 +1,6 @@
-//! Batches that are too large for the broker go again in parts, until it takes them or a single
-//! record is too large, which fails alone (KIP-126). The parts carry the numbers that their records
-//! had, so that what follows goes on from them.
+//! Splits and resends batches that the broker rejects as too large, until the parts are accepted or
+//! a single record is too large and fails alone (KIP-126). The parts keep their records' sequence
+//! numbers, so later batches remain in sequence.
 
 use super::{Event, Sender, cannot_compress};
 use crate::batch::{BatchBuilder, ClosedBatch, DamagedBatch, size_bound, split_batches};
@@ -13,15 +13,15 @@ use std::io;
 use tidelog_compression::Compression;
 use tokio::time::Instant;
 
-/// No batch has more: its length is an `i32`.
+/// The upper bound on a batch's size, since its length is an `i32`.
 const PLAIN_BYTES_MAX: usize = i32::MAX as usize;
 
-/// Parts of a batch with their sizes before compression.
+/// The parts of a batch, each with its uncompressed size.
 pub(super) type Divided = io::Result<Vec<(ClosedBatch, usize)>>;
 
 impl Sender {
-    /// Keeps the place of a batch that was too large for parts of it. Later batches of the topic
-    /// are smaller from the start.
+    /// Starts splitting a too-large batch, which holds its position in the queue meanwhile. Also
+    /// reduces the size of the topic's later batches.
     pub(super) fn divide(&mut self, mut batch: Batch, error: Error) {
         let Payload::Sealed(sealed) = std::mem::replace(&mut batch.payload, Payload::Packing)
         else {
@@ -30,10 +30,10 @@ impl Sender {
         let (at, id, codec) = (batch.slot, batch.id, self.config.compression);
         let slot = &mut self.slots[at];
         let bytes_max = self.accumulator.keep_small(&slot.topic, batch.plain_bytes);
-        tracing::debug!("a batch goes again in parts of {bytes_max} bytes: {error}");
+        tracing::debug!("splitting a batch into parts of {bytes_max} bytes: {error}");
         batch.causes.note(&error, &self.waits);
         slot.put_back(batch);
-        // Once all that is on its way has come back.
+        // Resend only after all in-flight batches have completed.
         slot.retry_at = Some(Instant::now());
         let dividing = tokio::task::spawn_blocking(move || divide(sealed, bytes_max, codec));
         self.events.push(Box::pin(async move {
@@ -42,7 +42,7 @@ impl Sender {
         }));
     }
 
-    /// Puts the parts where the batch was, unless it was given up meanwhile.
+    /// Replaces the batch with its parts, unless it has failed in the meantime.
     pub(super) fn divided(&mut self, at: usize, id: BatchId, parts: Divided) {
         let queue = &mut self.slots[at].queue;
         let found = queue.binary_search_by_key(&id, |batch| batch.id);
@@ -60,8 +60,7 @@ impl Sender {
     }
 }
 
-/// Packs the records of a batch anew, together as long as they have at most `bytes_max` before
-/// compression.
+/// Repacks a batch's records into batches of at most `bytes_max` uncompressed bytes.
 fn divide(sealed: Bytes, bytes_max: usize, codec: Compression) -> Divided {
     let damaged = |damaged: DamagedBatch| io::Error::other(damaged.reason);
     let place = TopicPartition::new("", 0);

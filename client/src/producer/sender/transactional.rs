@@ -1,12 +1,12 @@
-//! What the sending task does otherwise for transactions.
+//! The sender's handling of transactions.
 
 use super::{Event, Sender};
 use crate::error::{Error, Result};
 use crate::topic_partition::TopicPartition;
 
 impl Sender {
-    /// Takes over a new producer id or epoch: everything before is settled, so all partitions
-    /// number from 0 again.
+    /// Adopts a new producer ID or epoch. All earlier batches have completed, so every partition
+    /// restarts at sequence 0.
     pub(super) fn take_new_mark(&mut self) {
         let Some(transactional) = &self.transactional else {
             return;
@@ -21,7 +21,7 @@ impl Sender {
         }
     }
 
-    /// Gives up what waits, when the transaction is being aborted.
+    /// Fails all queued batches if the transaction is being aborted.
     pub(super) fn discard(&mut self) {
         let discarding = self
             .transactional
@@ -32,14 +32,13 @@ impl Sender {
         }
         for slot in 0..self.slots.len() {
             for batch in std::mem::take(&mut self.slots[slot].queue) {
-                let reason = "it is being aborted".to_owned();
+                let reason = "the abort is already in progress".to_owned();
                 self.fail(batch, Error::TransactionFailed { reason });
             }
         }
     }
 
-    /// Whether the coordinator knows that the slot's partition is part of the transaction; tells it
-    /// otherwise.
+    /// Whether the partition has been added to the transaction. If not, starts adding it.
     pub(super) fn in_transaction(&mut self, slot: usize) -> bool {
         let Some(transactional) = &self.transactional else {
             return true;
@@ -78,7 +77,7 @@ impl Sender {
         }
     }
 
-    /// The transaction can only be aborted: nothing of it needs to be written any more.
+    /// Fails the transaction and its queued batches, which no longer need to be written.
     pub(super) fn fail_transaction(&mut self, error: &Error) {
         let Some(transactional) = &self.transactional else {
             return;

@@ -1,7 +1,7 @@
-//! Brokers that could not be reached are left alone for a moment.
+//! Reconnect backoff for unreachable brokers.
 //!
-//! The look at the cluster that follows a failure may itself last long (nobody answers). Without a
-//! pause of their own, attempts that fail at once would follow each other without end meanwhile.
+//! The metadata refresh that follows a failure can take long if no broker responds. Without this
+//! separate backoff, connection attempts that fail immediately would spin in the meantime.
 
 use std::collections::HashMap;
 use tokio::time::Instant;
@@ -11,25 +11,25 @@ use tokio::time::Instant;
 pub(super) struct Unreachable(HashMap<i32, Instant>);
 
 impl Unreachable {
-    /// Stands for whichever broker answers, where any will do.
+    /// The key for requests that can go to any broker.
     pub(super) const ANY: i32 = -1;
 
-    /// It could not be reached, and is not tried before `until`.
+    /// Blocks attempts to reach the broker before `until`.
     pub(super) fn leave_alone(&mut self, broker: i32, until: Instant) {
         self.0.insert(broker, until);
     }
 
-    /// It answers.
+    /// Clears the broker's backoff.
     pub(super) fn reached(&mut self, broker: i32) {
         self.0.remove(&broker);
     }
 
-    /// Whether it may be tried now.
+    /// Whether the broker may be tried now.
     pub(super) fn may_try(&self, broker: i32, now: Instant) -> bool {
         self.0.get(&broker).is_none_or(|until| *until <= now)
     }
 
-    /// When the next pause is over.
+    /// When the next backoff expires.
     pub(super) fn next_due(&self, now: Instant) -> Option<Instant> {
         self.0.values().copied().filter(|until| *until > now).min()
     }
@@ -48,10 +48,14 @@ mod tests {
         assert!(unreachable.may_try(3, now));
         unreachable.leave_alone(3, later);
         assert!(!unreachable.may_try(3, now));
-        assert!(unreachable.may_try(2, now), "the others are not concerned");
+        assert!(unreachable.may_try(2, now), "other brokers are unaffected");
         assert_eq!(unreachable.next_due(now), Some(later));
         assert!(unreachable.may_try(3, later));
-        assert_eq!(unreachable.next_due(later), None, "no timer that is over");
+        assert_eq!(
+            unreachable.next_due(later),
+            None,
+            "an expired backoff sets no timer"
+        );
         unreachable.reached(3);
         assert!(unreachable.may_try(3, now));
     }
