@@ -1,4 +1,4 @@
-//! What a handler knows about its request.
+//! The context that a handler receives with its request.
 
 use super::records::fetch_session::FetchSessions;
 use super::table::Api;
@@ -13,27 +13,28 @@ use kafka_protocol::error::ResponseError;
 use kafka_protocol::protocol::StrBytes;
 use std::sync::Arc;
 
-/// Who asks what of whom.
+/// The broker, client and API of a request.
 #[derive(Clone)]
 pub struct RequestContext {
     pub broker: Arc<Broker>,
-    /// The connection it came by.
+    /// The session of the request's connection.
     pub session: Arc<Session>,
     pub connection: Arc<Connection>,
-    /// The name that the client gives itself, in every request anew.
+    /// The client id from the request header.
     pub client_id: Option<StrBytes>,
     pub fetch_sessions: Arc<FetchSessions>,
-    /// What is asked.
+    /// The API of the request.
     pub api: &'static Api,
-    /// What it takes of the client's quotas, where anybody has some.
+    /// The request's quota usage, if any quotas are set.
     pub bill: Option<Arc<Bill>>,
-    /// What traces want to know of it.
+    /// The request's trace.
     pub trace: Option<Arc<Request>>,
 }
 
-/// Rights. Ask before looking whether a thing exists: its name may be a secret.
+/// Authorization. Authorize before checking whether a resource exists, because its name may be
+/// confidential.
 impl RequestContext {
-    /// Whether the client may do `operation` to what is named; the audit log has what it may not.
+    /// Whether the client is authorized for `operation` on a resource. Denials are audited.
     pub fn may(&self, operation: Operation, resource: Resource, name: &str) -> bool {
         let right = self.declared(operation, resource);
         let session = &self.session;
@@ -45,15 +46,15 @@ impl RequestContext {
         decision.is_allowed
     }
 
-    /// The same for the cluster as a whole.
+    /// As [`is_authorized`](Self::is_authorized), for the cluster resource.
     pub fn may_to_cluster(&self, operation: Operation) -> bool {
         self.may(operation, Resource::Cluster, CLUSTER)
     }
 
-    /// As [`may`](Self::may), for an answer with a place for an error.
+    /// As [`is_authorized`](Self::is_authorized), for a response that has an error message.
     ///
     /// # Errors
-    /// Kafka's code for such a resource, and which right is missing.
+    /// Returns Kafka's error code for the resource type, naming the missing permission.
     pub fn demand(
         &self,
         operation: Operation,
@@ -72,11 +73,11 @@ impl RequestContext {
         Err(Refused::new(error_for(resource), message))
     }
 
-    /// As [`demand`](Self::demand), for a topic that the client has named by its id alone. Who may
-    /// not describe the topic does not learn its name from the error either.
+    /// As [`authorize`](Self::authorize), for a topic that the client named only by id. The error
+    /// does not reveal the topic's name to a client that may not describe it.
     ///
     /// # Errors
-    /// TOPIC_AUTHORIZATION_FAILED, and which right is missing.
+    /// TOPIC_AUTHORIZATION_FAILED, naming the missing permission.
     pub fn demand_by_id(&self, operation: Operation, topic: &str) -> Result<(), Refused> {
         let asked = self.demand(operation, Resource::Topic, topic);
         asked.map_err(
@@ -91,21 +92,22 @@ impl RequestContext {
         )
     }
 
-    /// The same for the cluster as a whole.
+    /// As [`authorize`](Self::authorize), for the cluster resource.
     ///
     /// # Errors
-    /// CLUSTER_AUTHORIZATION_FAILED, and which right is missing.
+    /// CLUSTER_AUTHORIZATION_FAILED, naming the missing permission.
     pub fn demand_of_cluster(&self, operation: Operation) -> Result<(), Refused> {
         self.demand(operation, Resource::Cluster, CLUSTER)
     }
 
-    /// As [`may`](Self::may), for what is only left out of an answer: nobody hears of that.
+    /// As [`is_authorized`](Self::is_authorized), but not audited. For filtering resources out of a
+    /// response.
     pub fn sees(&self, operation: Operation, resource: Resource, name: &str) -> bool {
         self.declared(operation, resource);
         self.has(operation, resource, name)
     }
 
-    /// Whether the client may do `operation` to anything of that kind.
+    /// Whether the client is authorized for `operation` on any resource of this type.
     pub fn may_to_any(&self, operation: Operation, resource: Resource) -> bool {
         let session = &self.session;
         let who = (&session.principal, session.peer.ip());
@@ -113,8 +115,8 @@ impl RequestContext {
         access.decide_for_any(who, operation, resource).is_allowed
     }
 
-    /// What the client may do to what is named, as clients ask for it: a field with the bit of each
-    /// operation set. Who may not describe the cluster is told of no operation on it, as in Kafka.
+    /// The client's authorized operations on a resource, with one bit per operation. As in Kafka, a
+    /// client that may not describe the cluster gets no operations on it.
     pub fn operations(&self, resource: Resource, name: &str) -> i32 {
         if resource == Resource::Cluster && !self.has(Operation::Describe, resource, name) {
             return 0;
@@ -130,7 +132,7 @@ impl RequestContext {
         access.decide(who, operation, (resource, name)).is_allowed
     }
 
-    /// A right, which the table of APIs has to have for this one.
+    /// Returns the permission, and asserts that the API table declares it for this API.
     fn declared(&self, operation: Operation, resource: Resource) -> Right {
         let right = Right {
             operation,
@@ -138,14 +140,14 @@ impl RequestContext {
         };
         debug_assert!(
             self.api.needs.contains(&right),
-            "{} asks for {right}, which its line in the table lacks",
+            "{} checks {right}, which its entry in the API table does not declare",
             self.api.name()
         );
         right
     }
 }
 
-/// A name for an error message, of which a response may have one for each partition.
+/// Shortens a name for an error message, because a response may have one message per partition.
 fn shortened(name: &str) -> String {
     const BYTES_MAX: usize = 255;
     let mut shown = printable(&name[..name.floor_char_boundary(BYTES_MAX)]);
@@ -156,7 +158,7 @@ fn shortened(name: &str) -> String {
     shown
 }
 
-/// What a client is told that lacks a right to such a resource.
+/// The authorization error for a resource type.
 fn error_for(resource: Resource) -> ResponseError {
     match resource {
         Resource::Topic => ResponseError::TopicAuthorizationFailed,

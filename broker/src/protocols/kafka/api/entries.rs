@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use std::collections::HashSet;
 use std::hash::Hash;
 
-/// Entries that are handled concurrently. The future of each takes kilobytes.
+/// The most entries that are handled concurrently. Each one's future takes kilobytes.
 pub const CONCURRENT_MAX: usize = 10_000;
 /// A response takes up to this many times its encoded size while it consists of structs.
 const DECODED_GROWTH: usize = 5;
@@ -29,7 +29,7 @@ impl ResponseSize<'_> {
     /// Counts a part of the response by its encoded size.
     ///
     /// # Errors
-    /// When the response becomes too large, or there is no memory for it.
+    /// Fails if the response becomes too large, or there is no memory for it.
     pub fn add(&mut self, bytes: usize) -> Result<(), Exceeded> {
         self.bytes += bytes;
         if self.bytes > RESPONSE_BYTES_MAX {

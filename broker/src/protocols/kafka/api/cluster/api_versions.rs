@@ -1,5 +1,5 @@
-//! ApiVersions (KIP-35, KIP-511): what this broker serves, unless the client takes it for another
-//! (KIP-1242).
+//! ApiVersions (KIP-35, KIP-511): lists the supported APIs, unless the client intended to reach
+//! another broker (KIP-1242).
 
 use crate::metadata::MetadataImage;
 use crate::metadata::features::FEATURES;
@@ -16,11 +16,11 @@ use kafka_protocol::protocol::{Request, StrBytes};
 use tidelog_proto_kafka::ApiVersionsRequest;
 use tidelog_replication::BrokerId;
 
-/// First version in which the client says what it is.
+/// The first version with the client's software name and version.
 const FIRST_WITH_CLIENT: i16 = 3;
-/// First version whose clients understand features that may be at level 0, which is "off".
+/// The first version whose clients accept a minimum feature level of 0, which means "off".
 const FIRST_WITH_LEVEL_ZERO: i16 = 4;
-/// Id of no broker.
+/// The node id that means "none".
 const NOBODY: i32 = -1;
 /// The APIs of KIP-714.
 const TELEMETRY: [i16; 2] = [
@@ -39,7 +39,7 @@ pub fn start(context: RequestContext, head: Head, request: ApiVersionsRequest) -
     Box::pin(std::future::ready(head.encode(&response).map(Some)))
 }
 
-/// Answers a request in a version that is served.
+/// Handles a request of a supported version.
 fn answer(
     request: &ApiVersionsRequest,
     version: i16,
@@ -52,7 +52,7 @@ fn answer(
             .with_finalized_features_epoch(-1)
     };
     let named = |text: &str| {
-        // KIP-511: letters, digits, dots and dashes, neither of the two at the ends.
+        // KIP-511: letters, digits, dots and dashes, starting and ending with a letter or digit.
         let inner = |c: u8| c.is_ascii_alphanumeric() || c == b'.' || c == b'-';
         let ends = |c: Option<&u8>| c.is_some_and(u8::is_ascii_alphanumeric);
         let bytes = text.as_bytes();
@@ -60,7 +60,7 @@ fn answer(
     };
     let valid = version < FIRST_WITH_CLIENT
         || (named(&request.client_software_name) && named(&request.client_software_version));
-    // Which broker of which cluster: both or neither.
+    // The cluster id and the node id must be both set or both unset.
     if !valid || request.cluster_id.is_some() != (request.node_id != NOBODY) {
         return refused(ResponseError::InvalidRequest);
     }
@@ -71,24 +71,24 @@ fn answer(
     with_features(response(0, is_advertised), version, image)
 }
 
-/// As in Kafka, the telemetry APIs are advertised only where metrics are wanted: librdkafka logs a
-/// line for each client that uses them.
+/// As in Kafka, the telemetry APIs are advertised only if a subscription exists, because librdkafka
+/// logs a line for each client that uses them.
 fn wants_client_metrics(image: &MetadataImage) -> bool {
     image
         .kept_client_metrics()
         .is_some_and(|all| !all.is_empty())
 }
 
-/// Whether the client means another broker, which had this address before.
+/// Whether the client intended to reach another broker that previously had this address.
 fn is_misrouted(request: &ApiVersionsRequest, id: BrokerId, image: &MetadataImage) -> bool {
     request.cluster_id.as_ref().is_some_and(|cluster| {
-        // A broker that has just been made may serve before it knows its cluster.
+        // A new broker may serve clients before it knows its cluster id.
         let is_known = !image.cluster_id.is_empty();
         (is_known && cluster.as_str() != image.cluster_id) || request.node_id != id.0
     })
 }
 
-/// Remembers for this connection what the client says that it is.
+/// Records the client's software name and version in the session.
 fn note_software(
     context: &RequestContext,
     request: &ApiVersionsRequest,
@@ -106,7 +106,7 @@ fn note_software(
     }
 }
 
-/// What this build knows of each feature (KIP-584), and the levels in use in the cluster.
+/// Adds the supported range of each feature (KIP-584) and the cluster's finalized levels.
 fn with_features(
     response: ApiVersionsResponse,
     version: i16,
@@ -155,7 +155,7 @@ fn response(error_code: i16, is_advertised: impl Fn(i16) -> bool) -> ApiVersions
         .with_finalized_features_epoch(-1)
 }
 
-/// The answer to a version that is not served: the versions of this API alone, as in Kafka.
+/// The response to an unsupported version. As in Kafka, it lists only the versions of this API.
 pub fn unsupported() -> ApiVersionsResponse {
     response(ResponseError::UnsupportedVersion.code(), |key| {
         key == ApiVersionsRequest::KEY

@@ -10,7 +10,7 @@ use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
 
-/// Endpoint types (KIP-919); controllers have no listener of their own.
+/// Endpoint types (KIP-919). Controllers have no listener of their own.
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
@@ -39,7 +39,7 @@ pub async fn handle(
         };
         return response
             .with_error_code(error.code())
-            .with_error_message(Some(text("this listener serves brokers")));
+            .with_error_message(Some(text("this listener is a broker endpoint")));
     }
     let image = cluster.metadata.load();
     let view = View::of(context, &image);

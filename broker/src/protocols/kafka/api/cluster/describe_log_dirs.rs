@@ -1,4 +1,5 @@
-//! DescribeLogDirs (versions 1 to 5): one data folder, its partitions' sizes, its disk's space.
+//! DescribeLogDirs (versions 1 to 5): the data directory, the sizes of its partitions, and its disk
+//! space.
 
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{Layout, Shape};
@@ -27,7 +28,7 @@ pub async fn handle(
         };
     }
     let cluster = &context.broker.cluster;
-    // Somebody may ask for many topics of a broker that has many more.
+    // Use hash lookups, because both the request and the broker can have many topics.
     let asked = request.topics.as_ref().map(|topics| {
         let topics = topics
             .iter()
@@ -66,7 +67,7 @@ pub async fn handle(
         topics: topics.collect(),
         total_bytes: total as i64,
         usable_bytes: usable as i64,
-        // A broker that is to be emptied gets no new partitions.
+        // A broker that is being decommissioned gets no new partitions.
         is_cordoned: cluster.metadata.load().leaving().contains(&cluster.id),
         ..DescribeLogDirsResult::default()
     };

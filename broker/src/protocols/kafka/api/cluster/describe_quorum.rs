@@ -1,7 +1,8 @@
-//! DescribeQuorum (versions 0 to 2): the metadata group, under the name of Kafka's metadata topic.
+//! DescribeQuorum (versions 0 to 2): describes the metadata group under the name of Kafka's
+//! metadata topic.
 //!
-//! Log indexes stand for offsets. Any broker answers, as it asks the leader; Kafka's brokers hand
-//! the request on to the controller.
+//! Log indexes are reported as offsets. Any broker can respond, because it queries the leader, just
+//! as Kafka's brokers forward the request to the controller.
 
 use crate::cluster::Cluster;
 use crate::config::Address;
@@ -23,11 +24,11 @@ use kafka_protocol::messages::{
 };
 use uuid::Uuid;
 
-/// The name of the listener for other brokers, where Kafka names its controllers'.
+/// The name reported for the peer listener, where Kafka reports its controller listener.
 const LISTENER: &str = "PEER";
-/// First version with directory ids, the addresses of the voters and messages (KIP-853).
+/// The first version with directory ids, voter addresses and error messages (KIP-853).
 const FIRST_WITH_NODES: i16 = 2;
-/// Kafka's word for an offset or time that is not known.
+/// Kafka's value for an unknown offset or time.
 const UNKNOWN: i64 = -1;
 
 impl Layout for DescribeQuorumRequest {
@@ -72,7 +73,8 @@ pub async fn handle(
     response.with_nodes(nodes(&image, &quorum))
 }
 
-/// Kafka answers for its one metadata partition only (`KafkaRaftClient.hasValidTopicPartition`).
+/// Kafka accepts only a request for its single metadata partition
+/// (`KafkaRaftClient.hasValidTopicPartition`).
 fn asks_for_metadata(request: &DescribeQuorumRequest) -> bool {
     matches!(&request.topics[..], [topic] if topic.topic_name.as_str() == METADATA_TOPIC
         && matches!(&topic.partitions[..], [partition] if partition.partition_index == 0))
@@ -92,7 +94,8 @@ fn refuse(request: &DescribeQuorumRequest, error: ResponseError) -> DescribeQuor
     DescribeQuorumResponse::default().with_topics(topics.collect())
 }
 
-/// Says whom the metadata group waits for: whoever asks has no other way to learn it.
+/// Adds which brokers the metadata group is waiting for, which the client has no other way to
+/// learn.
 fn explain(
     mut response: DescribeQuorumResponse,
     cluster: &Cluster,

@@ -1,4 +1,4 @@
-//! GetTelemetrySubscriptions (KIP-714): a client asks which of its metrics are wanted.
+//! GetTelemetrySubscriptions (KIP-714): returns the metrics that a client should push.
 
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::wire::layout::{Layout, Shape, UUID, shape};
@@ -10,17 +10,17 @@ use kafka_protocol::messages::{
 use tidelog_storage::compression::Compression;
 use uuid::Uuid;
 
-/// In order of preference, which is Kafka's.
+/// In Kafka's order of preference.
 const CODECS: [Compression; 4] = [
     Compression::Zstd,
     Compression::Lz4,
     Compression::Gzip,
     Compression::Snappy,
 ];
-/// What Kafka calls software that has not said what it is.
+/// Kafka's placeholder for client software that has not identified itself.
 const UNKNOWN: &str = "unknown";
 
-/// Who sends a request.
+/// Identifies the client that sent a request.
 pub fn origin(context: &RequestContext) -> Origin {
     let software = context.session.software.get().cloned();
     let (software_name, software_version) =
@@ -58,8 +58,7 @@ pub async fn handle(
         .with_accepted_compression_types(CODECS.map(|codec| codec.id() as i8).to_vec())
         .with_push_interval_ms(wanted.interval.as_millis() as i32)
         .with_telemetry_max_bytes(broker.telemetry.bytes_max)
-        // Sums since the client began, as Prometheus has them: what is lost on the way is in the
-        // next.
+        // Cumulative values, as in Prometheus, so that the next push makes up for a lost one.
         .with_delta_temporality(false)
         .with_requested_metrics(wanted.metrics.into_iter().map(text).collect())
 }

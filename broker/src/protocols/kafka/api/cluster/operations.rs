@@ -1,12 +1,12 @@
-//! Authorized operations, which clients may ask for with a description.
+//! Authorized operations, which clients can request in describe APIs.
 
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::security::Resource;
 
-/// What is answered to those who have not asked.
+/// The value returned if the client did not request them.
 const NOT_ASKED: i32 = i32::MIN;
 
-/// What the client may do to what is named, if it has `asked`.
+/// The bit field of the client's authorized operations on a resource, if `requested`.
 pub fn if_asked(context: &RequestContext, asked: bool, resource: Resource, name: &str) -> i32 {
     match asked {
         true => context.operations(resource, name),

@@ -1,4 +1,5 @@
-//! UnregisterBroker (version 0): forgets a broker that has no replicas, running or lost for ever.
+//! UnregisterBroker (version 0): removes a broker that has no replicas, whether it is running or
+//! permanently lost.
 
 use crate::metadata::changes::unregister_broker;
 use crate::protocols::kafka::api::context::RequestContext;

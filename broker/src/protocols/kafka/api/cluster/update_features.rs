@@ -1,7 +1,6 @@
-//! UpdateFeatures (versions 0 to 2): sets the levels of features for the whole cluster, all or
-//! none.
+//! UpdateFeatures (versions 0 to 2): sets cluster-wide feature levels atomically.
 //!
-//! Tools may also ask for the levels of a release of Kafka ([`of_release`]).
+//! Tools can also request the levels of a Kafka release ([`translate_release`]).
 
 use crate::metadata::MetadataImage;
 use crate::metadata::changes::{Refused, propose};
@@ -20,16 +19,17 @@ use kafka_protocol::messages::update_features_response::UpdatableFeatureResult;
 use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use tidelog_replication::BrokerId;
 
-/// First version with an upgrade type; the one before has a flag instead.
+/// The first version with an upgrade type. Version 0 has a flag instead.
 const FIRST_WITH_TYPE: i16 = 1;
-/// First version without a result for each feature.
+/// The first version without a result per feature.
 const FIRST_WITHOUT_RESULTS: i16 = 2;
-/// Kafka's `FeatureUpdate.UpgradeType`. A downgrade loses nothing here, so that both are the same.
+/// Kafka's `FeatureUpdate.UpgradeType`. A downgrade loses no data here, so safe and unsafe are
+/// equivalent.
 const UPGRADE: i8 = 1;
 const SAFE_DOWNGRADE: i8 = 2;
 const UNSAFE_DOWNGRADE: i8 = 3;
-/// A feature of Kafka's controllers. Only who names a whole release asks for it beside
-/// `metadata.version`.
+/// A feature of Kafka's controllers. It appears together with `metadata.version` only in a request
+/// for a whole release.
 const OF_CONTROLLERS: &str = "kraft.version";
 
 impl Layout for UpdateFeaturesRequest {
@@ -99,8 +99,7 @@ async fn apply(
     };
     let asked = image.brokers.keys().filter(|id| knows(id));
     command.asked = asked.map(|id| id.0).collect();
-    // Checked when it is applied as well; but brokers that do not know the command cannot even take
-    // it.
+    // Also checked at apply time, but brokers that do not know the command cannot even accept it.
     features::check(&image, &command)
         .map_err(|(_, message)| Refused::new(ResponseError::InvalidUpdateVersion, message))?;
     propose(&context.broker.cluster, Command::UpdateFeatures(command))
@@ -108,9 +107,9 @@ async fn apply(
         .map(|_| ())
 }
 
-/// What `kafka-features upgrade --release-version` means here: its levels of the features that
-/// there are, or what they have already, and the newest `metadata.version` that any broker knows, as
-/// Kafka's levels of that one are not ours.
+/// Translates `kafka-features upgrade --release-version`. Each feature that Tidelog has gets the
+/// release's level, unless it is already higher. `metadata.version` gets the newest level that any
+/// broker supports, because Kafka's levels of it differ from Tidelog's.
 fn of_release(image: &MetadataImage, mut updates: Vec<FeatureUpdate>) -> Vec<FeatureUpdate> {
     let raises = |name| updates.iter().any(|u| u.name == name && !u.downgrade);
     if !raises(METADATA_VERSION) || !raises(OF_CONTROLLERS) {
@@ -170,7 +169,7 @@ mod tests {
         let known = |newest| Known::from([(METADATA_VERSION.to_owned(), (1, newest))]);
         image.broker_features.insert(BrokerId(1), known(7));
         image.broker_features.insert(BrokerId(2), known(6));
-        // As the tool of Kafka 4.4 asks for 4.3 and 4.4.
+        // The levels that the Kafka 4.4 tool requests for releases 4.3 and 4.4.
         for (metadata, share) in [(30, 1), (33, 2)] {
             let asked = [
                 (METADATA_VERSION, metadata),
@@ -190,12 +189,12 @@ mod tests {
             ];
             let set = of_release(&image, updates(&asked, false));
             assert_eq!(set, updates(&expected, false));
-            // Who names levels, or goes back, gets what is asked for.
+            // Explicit levels and downgrades are not translated.
             for asked in [updates(&asked, true), updates(&asked[..1], false)] {
                 assert_eq!(of_release(&image, asked.clone()), asked);
             }
         }
-        // An older tool takes nothing back.
+        // An older tool lowers no level.
         image.features.insert("share.version".to_owned(), 2);
         let asked = [
             (METADATA_VERSION, 30),

@@ -58,7 +58,7 @@ pub async fn handle(
     AlterConfigsResponse::default().with_responses(responses)
 }
 
-/// What is set and not named goes back to its default.
+/// Configs that are set but missing from the request revert to their defaults.
 fn whole_replacement(
     context: &RequestContext,
     resource: &AlterConfigsResource,
@@ -66,7 +66,7 @@ fn whole_replacement(
     if resource.resource_type == broker_loggers::RESOURCE {
         return Err(Refused::new(
             ResponseError::InvalidRequest,
-            "Levels of loggers are changed one by one, by IncrementalAlterConfigs.",
+            "Logger levels can only be changed with IncrementalAlterConfigs.",
         ));
     }
     let (kind, name) = (resource.resource_type, resource.resource_name.as_str());

@@ -1,5 +1,4 @@
-//! Levels of a broker's loggers, as configs of the broker that logs (KIP-412). They last until it
-//! ends.
+//! A broker's logger levels, exposed as configs (KIP-412). Changes last until the broker stops.
 
 use super::incremental_alter_configs::Changes;
 use crate::log_levels::{self, LogLevels, ROOT};
@@ -16,7 +15,7 @@ use tracing::level_filters::LevelFilter;
 pub const RESOURCE: i8 = 8;
 /// Kafka's `ConfigSource` of a logger's level.
 const SOURCE: i8 = 6;
-/// Kafka's levels and ours. Nothing here is fatal: who wants no more than that wants nothing.
+/// Kafka's levels and their `tracing` equivalents. Nothing is logged as FATAL, so it maps to off.
 const LEVELS: [(&str, LevelFilter); 6] = [
     ("DEBUG", LevelFilter::DEBUG),
     ("ERROR", LevelFilter::ERROR),
@@ -26,13 +25,13 @@ const LEVELS: [(&str, LevelFilter); 6] = [
     ("WARN", LevelFilter::WARN),
 ];
 
-/// The resources of this type, if `types` has it: one for each broker.
+/// Lists one resource per broker, if `types` includes this type.
 pub fn resources(image: &MetadataImage, types: &[i8]) -> Vec<(i8, String)> {
     let brokers = image.brokers.keys().filter(|_| types.contains(&RESOURCE));
     brokers.map(|id| (RESOURCE, id.to_string())).collect()
 }
 
-/// The loggers of broker `name`, which has to be this one, as far as they are wanted.
+/// Describes the requested loggers of broker `name`, which must be this broker.
 pub fn describe(
     context: &RequestContext,
     name: &str,
@@ -87,7 +86,8 @@ pub fn alter(
         levels.push((logger.clone(), Some(*level)));
     }
     let present = log_levels::of_process();
-    let present = present.ok_or_else(|| invalid("The log of this process is fixed.".to_owned()))?;
+    let present = present
+        .ok_or_else(|| invalid("The log levels of this process cannot be changed.".to_owned()))?;
     if validate_only {
         return Ok(());
     }

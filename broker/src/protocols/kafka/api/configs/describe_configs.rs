@@ -148,7 +148,7 @@ fn describe(context: &RequestContext, image: &MetadataImage, asked: &Asked<'_>) 
             "Client metrics subscription name must not be empty".to_owned(),
         )),
         RESOURCE_CLIENT_METRICS => {
-            // As in Kafka, one that is not there has the defaults.
+            // As in Kafka, a subscription that does not exist has the defaults.
             let own = image.client_metrics().remove(name).unwrap_or_default();
             Ok(CLIENT_METRICS
                 .iter()
@@ -162,7 +162,7 @@ fn describe(context: &RequestContext, image: &MetadataImage, asked: &Asked<'_>) 
         )),
         RESOURCE_GROUP => {
             let nothing = Default::default();
-            // A group has configs before it has members.
+            // A group can have configs before it has members.
             let own = image.group_configs.get(name).unwrap_or(&nothing);
             Ok(GROUP
                 .iter()
@@ -178,7 +178,7 @@ fn describe(context: &RequestContext, image: &MetadataImage, asked: &Asked<'_>) 
     }
 }
 
-/// A config of a topic or a group: `own` are its explicit ones, with their source.
+/// Describes a config of a topic or a group. `own` holds its explicit configs, with their source.
 fn own_config(
     context: &RequestContext,
     image: &MetadataImage,
@@ -270,7 +270,8 @@ fn broker_config(
             layers.push((*name, value.to_owned(), 4));
         }
     }
-    // As in Kafka, only the coarsest of several units has a default, and the others no value.
+    // As in Kafka, of the same setting in several units only the coarsest has a default. The others
+    // have no value.
     if let Some(coarsest) = names.last().and_then(|name| broker_setting(name)) {
         layers.push((coarsest.name, coarsest.default.to_owned(), 5));
     }
@@ -340,7 +341,8 @@ fn type_code(kind: Kind) -> i8 {
     }
 }
 
-/// The text of docs/settings.md as people read it elsewhere: `[words](address)` leads nowhere there.
+/// Replaces the Markdown links in a text from docs/settings.md with their labels, because clients
+/// cannot follow them.
 fn without_links(doc: &str) -> String {
     let mut text = String::with_capacity(doc.len());
     let mut rest = doc;

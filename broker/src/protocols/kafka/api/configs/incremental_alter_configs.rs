@@ -34,7 +34,7 @@ const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 
-/// New values by name; `None`: back to the default.
+/// New values by name. `None` restores the default.
 pub type Changes = BTreeMap<String, Option<String>>;
 
 impl Layout for IncrementalAlterConfigsRequest {
@@ -61,7 +61,7 @@ pub async fn handle(
         let once = if repeated.contains(&key) {
             Err(named_twice())
         } else {
-            // What is there already is looked at only for those who may change it.
+            // Authorize before reading the current values.
             rights::demand(context, Operation::AlterConfigs, key.0, key.1)
                 .and_then(|()| changes(context, resource))
         };
@@ -98,7 +98,7 @@ fn repeated<'a>(named: impl Iterator<Item = (i8, &'a str)>) -> HashSet<(i8, &'a 
     named.filter(|resource| !seen.insert(*resource)).collect()
 }
 
-/// Which of them would count is anybody's guess.
+/// It would be ambiguous which entry applies.
 fn named_twice() -> Refused {
     Refused::new(
         ResponseError::InvalidRequest,
@@ -106,9 +106,9 @@ fn named_twice() -> Refused {
     )
 }
 
-/// Checks changes and, unless `validate_only`, commits them. Taking back what is not set does
-/// nothing, whether or not there is such a setting: MirrorMaker 2 takes back all that its source
-/// has by default, and `kafka-reassign-partitions` every throttle it might have set.
+/// Validates changes and, unless `validate_only`, commits them. Deleting an unset config has no
+/// effect, even if no such setting exists: MirrorMaker 2 deletes every config that its source has
+/// at the default, and `kafka-reassign-partitions` every throttle that it might have set.
 pub async fn apply(
     context: &RequestContext,
     resource_type: i8,
@@ -146,7 +146,9 @@ pub async fn apply(
             if let (None, Some(name)) = (broker, of_one) {
                 return Err(Refused::new(
                     ResponseError::InvalidConfig,
-                    format!("{name} is set for one broker, not for all: somebody has to go on"),
+                    format!(
+                        "{name} can only be set for a single broker, not as the cluster default"
+                    ),
                 ));
             }
             (None, broker)
@@ -264,7 +266,7 @@ fn check_topic(context: &RequestContext, name: &str, changes: &Changes) -> Resul
     checked.map_err(|m| Refused::new(ResponseError::InvalidConfig, m))
 }
 
-/// The settings of a resource once these changes are made.
+/// The settings of a resource after applying `changes`.
 fn changed(own: Option<&BTreeMap<String, String>>, changes: &Changes) -> BTreeMap<String, String> {
     let mut own = own.cloned().unwrap_or_default();
     for (name, value) in changes {
@@ -276,14 +278,14 @@ fn changed(own: Option<&BTreeMap<String, String>>, changes: &Changes) -> BTreeMa
     own
 }
 
-/// Whether the lags of compaction have to be checked: a conflict from before stands in the way of
-/// nothing else.
+/// Whether the changes affect the compaction lags. An existing conflict between them must not block
+/// other changes.
 fn names_lags(changes: &Changes) -> bool {
     let mut names = changes.keys();
     names.any(|name| name.ends_with(".compaction.lag.ms"))
 }
 
-/// Checks the lags that topics get by default, on one broker or all.
+/// Checks the default compaction lags of topics, on one broker or on all.
 fn check_default_lags(
     context: &RequestContext,
     of: Option<BrokerId>,
@@ -295,7 +297,7 @@ fn check_default_lags(
     let config = &context.broker.cluster.config;
     let image = context.broker.cluster.metadata.load();
     let present = &image.broker_configs;
-    // Another broker's settings are looked at as if they were this one's.
+    // Another broker's settings are checked as if they were this broker's.
     let one = present.get(&Some(of.unwrap_or(context.broker.cluster.id)));
     let all = present.get(&None);
     let nothing = Changes::new();
@@ -331,7 +333,10 @@ fn check_broker(changes: &Changes) -> Result<(), Refused> {
         if setting.scope == Scope::Static {
             return Err(Refused::new(
                 ResponseError::InvalidRequest,
-                format!("{name} cannot be changed while the broker runs; set it in its file"),
+                format!(
+                    "{name} cannot be changed at runtime; set it in the broker's configuration \
+                     file"
+                ),
             ));
         }
         check(setting.kind, value).map_err(|m| {
@@ -379,7 +384,7 @@ fn changes(context: &RequestContext, resource: &AlterConfigsResource) -> Result<
     Ok(changes)
 }
 
-/// Only deleting needs no value.
+/// The error for a missing value, which only a delete may omit.
 pub fn null_value(name: &str) -> Refused {
     Refused::new(
         ResponseError::InvalidRequest,
@@ -387,7 +392,7 @@ pub fn null_value(name: &str) -> Refused {
     )
 }
 
-/// Adds words to, or removes them from, a list config.
+/// Appends items to a list config, or subtracts them.
 fn list_change(
     context: &RequestContext,
     resource: &AlterConfigsResource,

@@ -1,4 +1,4 @@
-//! ListConfigResources (versions 0 and 1): what configs there are (KIP-1142).
+//! ListConfigResources (versions 0 and 1): lists the resources that have configs (KIP-1142).
 
 use super::describe_configs::{
     RESOURCE_BROKER, RESOURCE_CLIENT_METRICS, RESOURCE_GROUP, RESOURCE_TOPIC,
@@ -11,7 +11,7 @@ use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::list_config_resources_response::ConfigResource;
 use kafka_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 
-/// Levels of a broker's loggers.
+/// The resource type of a broker's loggers.
 const RESOURCE_BROKER_LOGGER: i8 = 8;
 const ALL: [i8; 5] = [
     RESOURCE_TOPIC,
@@ -35,7 +35,7 @@ pub async fn handle(
         return ListConfigResourcesResponse::default().with_error_code(error.code());
     }
     let types: &[i8] = match &request.resource_types[..] {
-        // All that this version knows.
+        // The only type in version 0.
         _ if version == 0 => &[RESOURCE_CLIENT_METRICS],
         [] => &ALL,
         asked => asked,

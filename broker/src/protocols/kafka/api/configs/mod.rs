@@ -1,4 +1,4 @@
-//! Settings of topics, brokers, groups and subscriptions to metrics of clients.
+//! APIs for the configs of topics, brokers, groups and client metrics subscriptions.
 
 mod alter_configs;
 mod broker_loggers;

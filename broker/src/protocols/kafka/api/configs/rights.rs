@@ -1,4 +1,4 @@
-//! Whose settings somebody may see or change.
+//! Authorization of config requests.
 
 use super::broker_loggers;
 use super::describe_configs::{
@@ -8,11 +8,11 @@ use crate::metadata::changes::Refused;
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::security::{Operation, Resource};
 
-/// Asks for the right to do `operation` to settings of that resource. Those of brokers, their
-/// loggers and subscriptions to metrics are the cluster's.
+/// Authorizes `operation` on the configs of a resource. Brokers, their loggers and metrics
+/// subscriptions belong to the cluster resource.
 ///
 /// # Errors
-/// The code for the kind of resource, and which right is missing.
+/// Returns the authorization error for the resource type, naming the missing permission.
 pub fn demand(
     context: &RequestContext,
     operation: Operation,
@@ -25,7 +25,7 @@ pub fn demand(
         RESOURCE_BROKER | RESOURCE_CLIENT_METRICS | broker_loggers::RESOURCE => {
             context.demand_of_cluster(operation)
         }
-        // There is no such thing, whoever asks.
+        // The handler rejects an unknown resource type for every principal.
         _ => Ok(()),
     }
 }

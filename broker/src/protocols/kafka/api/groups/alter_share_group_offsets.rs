@@ -1,5 +1,5 @@
-//! AlterShareGroupOffsets (version 0): where a share group without members goes on (KIP-932); and
-//! in a field of Tidelog's own, records that any group is to have once more.
+//! AlterShareGroupOffsets (version 0): resets the start offsets of an empty share group (KIP-932).
+//! A Tidelog extension field redelivers records, also to a group with members.
 
 use super::share_version;
 use crate::coordinator::group::share::leaders::{self, Told};
@@ -90,7 +90,7 @@ async fn alter(
         ResponseTopic {
             topic_name: topic.topic_name.clone(),
             partitions: partitions.collect(),
-            // Also where it may not be read, as in Kafka.
+            // As in Kafka, returned even if the client may not read the topic.
             topic_id: image
                 .topic(&topic.topic_name)
                 .map_or(Uuid::nil(), |topic| topic.id),
@@ -111,14 +111,15 @@ fn asks(topic: &RequestTopic) -> impl Iterator<Item = AskQueue> {
             _ if !is_move(partition) => QueueAsked::OfferAgain(Offsets {
                 offsets: partition.offer_again.clone(),
             }),
-            // Kafka's "not decided yet".
+            // Kafka's value for an uninitialized start offset.
             ..0 => QueueAsked::Forget(()),
             start => QueueAsked::BeginAt(start),
         }),
     })
 }
 
-/// Only a group without members is moved; others may get records once more, where they have been.
+/// Only an empty group can be reset. Redelivery is allowed for any group, in the topics that it has
+/// used.
 async fn admit(
     context: &RequestContext,
     group: &str,

@@ -63,11 +63,11 @@ async fn describe(context: &RequestContext, id: &GroupId) -> DescribedGroup {
         Ok(_) => ResponseError::UnknownServerError,
         Err(unavailable) => unavailable.error(),
     };
-    let message = "The group's coordinator does not answer.".to_owned();
+    let message = "The group coordinator is not available.".to_owned();
     failed(error, message)
 }
 
-/// Whether the client may describe all that members read.
+/// Whether the client may describe all topics assigned to the members.
 fn may_know_topics(context: &RequestContext, group: &DescribedGroup) -> bool {
     let members = group.members.iter();
     let assigned = members.flat_map(|member| [&member.assignment, &member.target_assignment]);

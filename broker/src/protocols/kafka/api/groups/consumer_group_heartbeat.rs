@@ -67,7 +67,7 @@ pub async fn handle(
         version,
         new_member_id: Uuid::new_v4().to_string(),
         client_id: context.client_id.as_deref().unwrap_or_default().to_owned(),
-        // As Java shows addresses.
+        // Java's format for addresses.
         client_host: format!("/{}", context.session.peer.ip()),
         sight: Sight::of(
             &context.broker.access,
@@ -84,7 +84,7 @@ pub async fn handle(
     ConsumerGroupHeartbeatResponse::default().with_error_code(error.code())
 }
 
-/// Nothing is done for a member that names a topic which it may not know of.
+/// Rejects the whole heartbeat if the member subscribes to a topic that it may not describe.
 fn check_rights(
     context: &RequestContext,
     request: &ConsumerGroupHeartbeatRequest,

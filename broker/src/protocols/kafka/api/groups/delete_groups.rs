@@ -1,5 +1,5 @@
-//! DeleteGroups (versions 0 to 3): groups without members, with their offsets, or with what they
-//! have done in their topics.
+//! DeleteGroups (versions 0 to 3): deletes empty groups, with their committed offsets or share
+//! state.
 
 use crate::coordinator::group::share::forget::forget;
 use crate::coordinator::group::{Answer, Request};
@@ -34,7 +34,7 @@ pub async fn handle(
         Err(refused) => DeletableGroupResult {
             group_id,
             error_code: refused.error.code(),
-            // As in Kafka, most codes say all.
+            // As in Kafka, most errors have no message.
             error_message: Some(text(refused.message)).filter(|message| !message.is_empty()),
         },
     });
@@ -49,7 +49,7 @@ async fn delete(context: &RequestContext, id: &StrBytes) -> Result<(), Refused> 
     let broker = &context.broker;
     match forget(broker, id, None).await {
         Ok(topics) => topics.into_values().collect::<Result<(), Refused>>()?,
-        // There is none, or one of another kind.
+        // The group does not exist, or is not a share group.
         Err(refused) if refused.error == ResponseError::GroupIdNotFound => {}
         Err(refused) => return Err(Refused::new(refused.error, "")),
     }

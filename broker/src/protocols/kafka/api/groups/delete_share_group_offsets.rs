@@ -1,5 +1,5 @@
-//! DeleteShareGroupOffsets (version 0): has a share group without members forget what it has done
-//! in topics (KIP-932).
+//! DeleteShareGroupOffsets (version 0): deletes an empty share group's state in the given topics
+//! (KIP-932).
 
 use super::share_version;
 use crate::coordinator::group::share::forget::forget;

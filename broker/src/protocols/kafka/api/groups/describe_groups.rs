@@ -12,7 +12,8 @@ use kafka_protocol::messages::describe_groups_response::DescribedGroup;
 use kafka_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse, GroupId};
 use kafka_protocol::protocol::Encodable;
 
-/// First version that says that a group is not there, rather than that it is dead, and has texts.
+/// The first version that has error messages and reports a missing group as not found instead of
+/// dead.
 const NOT_FOUND: i16 = 6;
 
 impl Layout for DescribeGroupsRequest {

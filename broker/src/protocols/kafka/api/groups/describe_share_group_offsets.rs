@@ -1,5 +1,6 @@
-//! DescribeShareGroupOffsets (versions 0 and 1): how far share groups are in their partitions
-//! (KIP-932, KIP-1226), and in a field that other clients skip, how their queues are.
+//! DescribeShareGroupOffsets (versions 0 and 1): the progress of share groups in their partitions
+//! (KIP-932, KIP-1226). An extension field, which other clients skip, adds the state of each share
+//! partition.
 
 use super::share_version;
 use crate::coordinator::group::share::leaders;
@@ -65,7 +66,7 @@ async fn describe(
         Some(topics) => topics,
         None => all_topics(context, group).await?,
     };
-    // The description of a queue can be large, so a partition is described once.
+    // A share partition's description can be large, so each is described only once.
     let mut seen = HashSet::new();
     for topic in &mut topics {
         let name = &topic.topic_name;
@@ -76,7 +77,7 @@ async fn describe(
     Ok(handle_all(topics, |topic| describe_topic(context, group, topic)).await)
 }
 
-/// All partitions of the topics that the group uses, and that the client may know of.
+/// All partitions of the topics that the group uses and the client may describe.
 async fn all_topics(context: &RequestContext, group: &str) -> Result<Vec<RequestTopic>, Refused> {
     let broker = &context.broker;
     let used = ask_here(&broker.groups, group, TopicsAsked::Used).await?;
@@ -119,7 +120,7 @@ async fn describe_topic(
             let each = topic.partitions.iter().zip(told);
             let each = each.map(|(index, told)| match told.map(|told| told.description) {
                 Ok(Some(partition)) => partition,
-                // As in Kafka: nobody is anywhere in what is not there.
+                // As in Kafka, an unknown partition has start offset -1 and no error.
                 Err(refused) if refused.error != ResponseError::UnknownTopicOrPartition => {
                     failed(*index, &refused)
                 }
@@ -132,7 +133,7 @@ async fn describe_topic(
             each.collect()
         }
     };
-    // Whoever may not know the topic does not learn its id.
+    // A client that may not describe the topic does not learn its id.
     let may_know = context.sees(Operation::Describe, Resource::Topic, &name);
     let known = image.topic(&name).filter(|_| may_know);
     ResponseTopic {

@@ -1,5 +1,5 @@
-//! FindCoordinator (versions 0 to 6): which broker leads the partition a key belongs to. The first
-//! request creates the internal topic.
+//! FindCoordinator (versions 0 to 6): returns the leader of the partition that a key maps to. The
+//! first request creates the internal topic.
 
 use crate::coordinator::topic::{self, CONSUMER_OFFSETS, TRANSACTION_STATE, partition_for};
 use crate::coordinator::{LOOK_EVERY, PATIENCE};
@@ -29,7 +29,7 @@ pub async fn handle(
     version: i16,
 ) -> FindCoordinatorResponse {
     let until = Instant::now() + PATIENCE;
-    // One line in the log for a request, however many keys it has.
+    // Log at most one line per request, however many keys it has.
     let mut has_logged = false;
     if version < BATCHED {
         return match find(
@@ -72,15 +72,15 @@ pub async fn handle(
     FindCoordinatorResponse::default().with_coordinators(coordinators)
 }
 
-/// A coordinator, where this client reaches it.
+/// A coordinator and its address for this client.
 struct Found {
     id: BrokerId,
     host: String,
     port: u16,
 }
 
-/// The coordinator of a key. While there is none it looks again, `until` then: one is elected within a
-/// moment after the first request, or after the death of another.
+/// Finds the coordinator of a key, retrying until `deadline`. One is elected shortly after the
+/// first request, or after the previous coordinator fails.
 async fn find(
     context: &RequestContext,
     key_type: i8,

@@ -36,7 +36,7 @@ pub async fn handle(
     let result = match broker.groups.call(&request.group_id, asked).await {
         Ok(Answer::Done(result)) => result,
         Ok(_) => Err(ResponseError::UnknownServerError),
-        // As in Kafka: after loading, members have a whole session left anyway.
+        // As in Kafka, succeed while loading. Members get a full session timeout afterwards.
         Err(Unavailable::Loading) => Ok(()),
         Err(unavailable) => Err(unavailable.error()),
     };

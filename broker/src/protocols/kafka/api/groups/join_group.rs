@@ -1,4 +1,4 @@
-//! JoinGroup (versions 0 to 9): parked until the group's members have come together.
+//! JoinGroup (versions 0 to 9): the response is delayed until the group's members have joined.
 
 use crate::coordinator::group::{Answer, JoinRequest, Request};
 use crate::protocols::kafka::api::context::RequestContext;
@@ -66,7 +66,7 @@ async fn join(
         return Err(ResponseError::InvalidSessionTimeout);
     }
     let client_id = context.client_id.as_deref().unwrap_or_default();
-    // As Kafka makes them.
+    // Member ids have Kafka's format.
     let prefix = request.group_instance_id.as_deref().unwrap_or(client_id);
     let asked = JoinRequest {
         group: request.group_id.to_string(),
@@ -74,7 +74,7 @@ async fn join(
         new_member_id: format!("{prefix}-{}", Uuid::new_v4()),
         instance_id: owned(request.group_instance_id.as_ref()),
         client_id: client_id.to_owned(),
-        // As Java shows addresses.
+        // Java's format for addresses.
         client_host: format!("/{}", context.session.peer.ip()),
         version,
         session_timeout_ms: request.session_timeout_ms,
@@ -84,7 +84,7 @@ async fn join(
             request.session_timeout_ms
         },
         protocol_type: request.protocol_type.to_string(),
-        // What is stored must not keep the whole request in memory.
+        // Copy the metadata, so that storing it does not keep the whole request in memory.
         protocols: request
             .protocols
             .iter()

@@ -1,4 +1,4 @@
-//! LeaveGroup (versions 0 to 5): of one member, from version 3 on of several.
+//! LeaveGroup (versions 0 to 5): removes one member or, from version 3 on, several.
 
 use crate::coordinator::group::{Answer, Leaving, Request};
 use crate::protocols::kafka::api::context::RequestContext;

@@ -1,4 +1,4 @@
-//! Groups of consumers, and the offsets they have committed.
+//! APIs for groups and their committed offsets.
 
 mod alter_share_group_offsets;
 mod consumer_group_describe;
