@@ -1,4 +1,4 @@
-//! What a group's log consists of, and its journal and wire forms.
+//! Raft log entries and votes, and their journal and wire formats.
 
 use crate::ids::BrokerId;
 use crate::raft::members::{GroupMembership, Membership};
@@ -15,7 +15,7 @@ use tidelog_storage::log::{BatchOrigin, ProducerExpiry, ProducerRejection};
 pub enum Command {
     /// One v2 record batch, as the producer sent it.
     Produce(Bytes),
-    /// One v2 record batch whose header names the offset and the leader epoch it must get.
+    /// One v2 record batch whose header specifies the offset and leader epoch that it must get.
     ProduceFenced(Bytes),
     /// One v2 record batch that may begin a transaction, if the producer's last marker is still
     /// this one.
@@ -25,22 +25,23 @@ pub enum Command {
     },
     /// A control batch that ends a transaction; `bumped` as in [`BatchOrigin::Coordinator`].
     Marker { bumped: bool, batch: Bytes },
-    /// Forget producers.
+    /// Expire producer state.
     ExpireProducers(ProducerExpiry),
     /// Move the log start offset forward.
     LogStart(i64),
-    /// A change of a share group's progress ([`tidelog_storage::log::ShareChange`]).
+    /// A change to a share group's state ([`tidelog_storage::log::ShareChange`]).
     Share(Bytes),
     /// A metadata command (group 0 only).
     Metadata {
         command: Bytes,
-        /// Of a later version than the first: builds that know only that one must not take it.
+        /// The command is newer than the first metadata version, so builds that support only that
+        /// version must reject it.
         versioned: bool,
     },
 }
 
 impl Command {
-    /// The batch to be appended, if the command is about one, and where it comes from.
+    /// The command's batch and its origin, if it has one.
     pub fn batch(&self) -> Option<(&Bytes, BatchOrigin)> {
         match self {
             Command::Produce(batch) => Some((batch, BatchOrigin::Client)),
@@ -61,7 +62,7 @@ impl Command {
     }
 }
 
-/// What applying a command gives its proposer.
+/// The result of applying a command, returned to its proposer.
 #[derive(Debug, Clone)]
 pub enum Reply {
     None,
@@ -70,10 +71,10 @@ pub enum Reply {
         log_start_offset: i64,
     },
     Rejected(ProducerRejection),
-    /// A fenced batch came too late; it is not in the log.
+    /// A fenced batch did not match the log's offset or epoch, and was not appended.
     Fenced,
-    /// Where the share group was taken over last; `None`: the change was decided from another
-    /// version of its progress.
+    /// The index at which the share group was last taken over; `None` if the change was based on a
+    /// stale version of its state.
     Shared(Option<u64>),
     Metadata {
         index: u64,
@@ -81,31 +82,31 @@ pub enum Reply {
     },
 }
 
-/// An entry's place in a group's log. There is one leader a term, which is Kafka's leader epoch.
+/// Identifies a log entry. Each term has at most one leader, and is Kafka's leader epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogId {
     pub term: u64,
     pub index: u64,
 }
 
-/// One past the index of the last entry of a log; 0 without one.
+/// One past the index of a log's last entry; 0 for an empty log.
 pub fn end_of(last: Option<LogId>) -> u64 {
     last.map_or(0, |last| last.index + 1)
 }
 
-/// Whom a replica votes for, or follows.
+/// The candidate that a replica voted for, or the leader that it follows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Hash)]
 pub struct Vote {
     pub term: u64,
     pub node: BrokerId,
-    /// It was elected.
+    /// Whether `node` won the election.
     pub committed: bool,
 }
 
-/// What an entry is about.
+/// The content of an entry.
 #[derive(Debug, Clone)]
 pub enum Payload {
-    /// A leader begins with it.
+    /// The first entry of a new leader.
     Blank,
     Membership(Arc<Membership>),
     Normal(Command),
@@ -119,7 +120,7 @@ pub struct RaftEntry {
 }
 
 impl RaftEntry {
-    /// Who takes part from this entry on, if it says so.
+    /// The configuration, if this is a membership entry.
     pub fn members(&self) -> Option<&Arc<Membership>> {
         match &self.payload {
             Payload::Membership(members) => Some(members),
@@ -138,12 +139,12 @@ const KIND_PRODUCE_VERIFIED: u8 = 6;
 const KIND_MARKER: u8 = 7;
 const KIND_MARKER_BUMPED: u8 = 8;
 const KIND_EXPIRE_PRODUCERS: u8 = 9;
-/// Builds that know `metadata.version` 1 only skip a metadata command they do not know. So later
-/// ones are of a kind that such builds refuse to take, from a peer as from their journal.
+/// Builds that support only `metadata.version` 1 skip unknown metadata commands. Newer commands
+/// therefore use a kind that those builds reject, both from peers and in their journal.
 const KIND_METADATA_VERSIONED: u8 = 10;
 const KIND_SHARE: u8 = 11;
 
-/// What an entry in the journal is, for people.
+/// The display name of a journal entry kind.
 #[must_use]
 pub fn entry_kind_name(kind: u8) -> &'static str {
     match kind {
@@ -163,10 +164,10 @@ pub fn entry_kind_name(kind: u8) -> &'static str {
     }
 }
 
-/// In front of a verified batch whose producer has no marker.
+/// Precedes a verified batch whose producer has no marker.
 const NO_MARKER: i64 = -1;
 
-/// A stored or received form that cannot be understood.
+/// Stored or received data that cannot be decoded.
 #[derive(Debug, thiserror::Error)]
 #[error("malformed raft data: {0}")]
 pub struct Malformed(pub String);
@@ -175,12 +176,12 @@ pub fn log_id(term: u64, index: u64) -> LogId {
     LogId { term, index }
 }
 
-/// `(index, term)` as the journal keeps it.
+/// `(index, term)`, as the journal stores it.
 pub fn position(id: &LogId) -> (u64, u64) {
     (id.index, id.term)
 }
 
-/// Journal form of an entry. The batch of a produce command is not copied.
+/// Converts an entry to a journal record. The batch of a produce command is not copied.
 pub fn entry_to_record(entry: &RaftEntry) -> EntryRecord {
     let (kind, body) = match &entry.payload {
         Payload::Blank => (KIND_BLANK, Bytes::new()),
@@ -191,7 +192,7 @@ pub fn entry_to_record(entry: &RaftEntry) -> EntryRecord {
         Payload::Normal(Command::Produce(batch)) => (KIND_PRODUCE, batch.clone()),
         Payload::Normal(Command::ProduceFenced(batch)) => (KIND_PRODUCE_FENCED, batch.clone()),
         Payload::Normal(Command::ProduceVerified { last_marker, batch }) => {
-            // Copies the batch: one a transaction and partition.
+            // Copies the batch, but only once per transaction and partition.
             let mut body = BytesMut::with_capacity(8 + batch.len());
             body.put_i64_le(last_marker.unwrap_or(NO_MARKER));
             body.put_slice(batch);
@@ -276,8 +277,8 @@ pub fn entry_from_parts(
         }),
         other => {
             return Err(Malformed(format!(
-                "entry {index} is of kind {other}, which this build does not know: a newer build has \
-                 written it, start this broker with that one"
+                "entry {index} has kind {other}, which this build does not support: a newer \
+                 build has written it; start this broker with that build"
             )));
         }
     };
@@ -287,7 +288,7 @@ pub fn entry_from_parts(
     })
 }
 
-/// Bytes an entry keeps in memory, roughly.
+/// Approximate memory used by an entry, in bytes.
 pub fn entry_bytes(entry: &RaftEntry) -> usize {
     64 + match &entry.payload {
         Payload::Normal(Command::Metadata { command, .. } | Command::Share(command)) => {
@@ -314,7 +315,7 @@ pub fn vote_from_proto(vote: &peer::Vote) -> Vote {
     }
 }
 
-/// Brokers have another type in messages; their ids are never negative.
+/// Broker ids are unsigned on the wire; they are never negative.
 fn node_of(broker: BrokerId) -> u64 {
     u64::try_from(broker.0).unwrap_or_default()
 }
@@ -429,7 +430,7 @@ mod tests {
     #[test]
     fn an_entry_of_an_unknown_kind_is_not_taken() {
         let refused = entry_from_parts(9, 3, KIND_SHARE + 1, Bytes::new());
-        let message = refused.expect_err("not known").to_string();
+        let message = refused.expect_err("an unknown kind").to_string();
         assert!(
             message.contains("a newer build has written it"),
             "{message}"

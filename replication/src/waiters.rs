@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use tokio::sync::Notify;
 
-/// Tasks that want to know of the next change. Cheap when nobody waits.
+/// Tasks waiting for the next change. Cheap when there are none.
 #[derive(Default)]
 pub struct Waiters {
     any: AtomicBool,
@@ -15,7 +15,7 @@ pub struct Waiters {
 impl Waiters {
     pub fn register(&self, waiter: &Arc<Notify>) {
         let mut list = self.list.lock();
-        // A waiter that gave up leaves a dead reference; clear them before the list grows.
+        // A cancelled waiter leaves a dead reference; remove those before the list grows.
         if list.len() >= 16 && list.len().is_power_of_two() {
             list.retain(|w| w.strong_count() > 0);
         }

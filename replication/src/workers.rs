@@ -1,8 +1,8 @@
-//! The tasks that all groups of a broker share.
+//! The worker tasks shared by all Raft groups of a broker.
 //!
-//! A group has no task of its own: whoever brings it something does at once what follows from that
-//! ([`crate::events`]). What may take longer waits here, and is done by a few tasks that run as long
-//! as there is something: many groups cost one wake-up.
+//! A group has no task of its own: the thread that posts an event handles it directly
+//! ([`crate::events`]). Longer work is queued here for a few tasks that run while the queue is
+//! non-empty, so that many groups share one wake-up.
 
 use crate::group::Group;
 use parking_lot::Mutex;
@@ -10,16 +10,16 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
 use tokio::runtime::Handle;
 
-/// Tasks at a time. Each may wait for the disk.
+/// Maximum concurrent workers. Each may block on the disk.
 const WORKERS_MAX: usize = 8;
-/// After so many pieces of work a task lets others run.
+/// A worker yields after this many work items.
 const IN_A_ROW: usize = 16;
 
-/// What a group has to have done. Groups know of their workers, who must not keep them.
+/// A work item for a group. The reference is weak because groups own their workers.
 pub enum Work {
-    /// Go on with what has come.
+    /// Drain the group's inbox.
     Events(Weak<Group>),
-    /// Apply what is committed.
+    /// Apply the group's committed entries.
     Apply(Weak<Group>),
 }
 
@@ -52,7 +52,7 @@ pub struct Workers {
 }
 
 impl Workers {
-    /// Their tasks run where this is called.
+    /// Workers run on the current tokio runtime.
     pub fn new() -> Arc<Workers> {
         Arc::new(Workers {
             queue: Mutex::default(),
@@ -60,7 +60,7 @@ impl Workers {
         })
     }
 
-    /// Has something done soon, from any thread.
+    /// Queues work, from any thread.
     pub fn push(self: &Arc<Self>, work: Work) {
         let needs_one_more = {
             let mut queue = self.queue.lock();
@@ -74,7 +74,7 @@ impl Workers {
         }
     }
 
-    /// Runs a task of its own, from any thread.
+    /// Spawns a separate task, from any thread.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.runtime.spawn(task);
     }

@@ -1,14 +1,15 @@
-//! The connection that carries replicated batches: frames over TCP or TLS, on the peer listener.
+//! The bulk connection, which carries replicated batches as frames over TCP or TLS on the peer
+//! listener.
 //!
-//! One frame holds an envelope whose large bodies were taken out, and behind it those bodies as
-//! they are: they go from the log's memory to the socket, and on the other side stay slices of the
-//! buffer the socket was read into. gRPC copies each of them twice a side.
+//! A frame holds an envelope with its large bodies removed, followed by the raw bodies. They are
+//! written to the socket directly from the log's memory, and on the receiver remain slices of the
+//! read buffer. gRPC would copy each body twice per side.
 //!
 //! ```text
 //! u32 bytes of the envelope | u32 bytes of all bodies | envelope (prost) | bodies, in order
 //! ```
 //! Numbers are little-endian. A connection begins with [`MAGIC`] and a frame with the caller's
-//! hello, which is answered by a hello or a refusal.
+//! hello; the response is a hello or a rejection.
 
 use super::outbox::Outbox;
 use super::{MESSAGE_BYTES_MAX, Transport};
@@ -19,21 +20,24 @@ use std::sync::Arc;
 use tidelog_proto::peer::{Envelope, Message, message::Body};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 
-/// What a connection begins with; gRPC begins with `PRI`.
+/// The first bytes of a bulk connection; gRPC begins with `PRI`.
 pub const MAGIC: &[u8; 8] = b"TIDEBLK1";
 const FRAME_HEAD_BYTES: usize = 8;
-/// An envelope without its large bodies: at most a MiB of small messages, or one message.
+/// Maximum size of an envelope without its large bodies. It holds up to 1 MiB of small messages, or
+/// one message.
 const ENVELOPE_BYTES_MAX: usize = 64 << 20;
-/// Bodies below this stay in the envelope: an entry of its own in a vectored write costs more.
+/// Smaller bodies stay in the envelope, because copying them is cheaper than an extra slice in a
+/// vectored write.
 const BODY_BYTES_MIN: usize = 512;
-/// Buffers are taken as the bytes arrive, so that a length alone takes no memory.
+/// The read buffer grows in steps of this size as bytes arrive, so that a length header alone
+/// allocates little.
 const READ_AHEAD_BYTES: usize = 4 << 20;
-/// Of what [`read_frame`] reads from: a small frame comes with one read.
+/// Size of the reader's buffer, so that a small frame takes one system call.
 const BUFFER_BYTES: usize = 4 << 10;
-/// Slices in one vectored write; the system allows 1024.
+/// Maximum slices in one vectored write; the OS limit is 1024.
 const SLICES_MAX: usize = 512;
 
-/// Takes the large bodies out of an envelope, in order.
+/// Removes the large bodies from an envelope and returns them in order.
 fn take_bodies(envelope: &mut Envelope) -> Vec<Bytes> {
     let mut bodies = Vec::new();
     let mut take = |body: &mut Bytes, size: &mut u32| {
@@ -56,7 +60,7 @@ fn take_bodies(envelope: &mut Envelope) -> Vec<Bytes> {
     bodies
 }
 
-/// Puts them back, as slices of `bodies`.
+/// Restores the bodies of an envelope as slices of `bodies`.
 fn put_bodies(envelope: &mut Envelope, mut bodies: Bytes) -> io::Result<()> {
     let mut put = |body: &mut Bytes, size: &mut u32| {
         let bytes = std::mem::take(size) as usize;
@@ -90,7 +94,7 @@ fn malformed(reason: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason)
 }
 
-/// Writes one frame; the bodies are not copied. Returns its bytes.
+/// Writes one frame without copying the bodies, and returns its size in bytes.
 pub async fn write_frame(
     to: &mut (impl AsyncWrite + Unpin),
     mut envelope: Envelope,
@@ -120,7 +124,7 @@ pub async fn write_frame(
         }
         while first < parts.len() && written >= parts[first].len() {
             written -= parts[first].len();
-            // Sent: the batch need not be held for the rest of the frame.
+            // Release the batch as soon as it is sent.
             parts[first] = Bytes::new();
             first += 1;
         }
@@ -128,17 +132,17 @@ pub async fn write_frame(
             parts[first].advance(written);
         }
     }
-    // TLS may keep what it has encrypted until there is more.
+    // TLS may buffer encrypted data until it is flushed.
     to.flush().await?;
     Ok(bytes)
 }
 
-/// `from` as [`read_frame`] should have it.
+/// Wraps `from` in a buffer sized for [`read_frame`].
 pub fn buffered<R: AsyncRead>(from: R) -> BufReader<R> {
     BufReader::with_capacity(BUFFER_BYTES, from)
 }
 
-/// Reads one frame and tells its bytes; `None` at the end of the connection.
+/// Reads one frame and returns it with its size in bytes; `None` at the end of the connection.
 pub async fn read_frame(
     from: &mut (impl AsyncRead + Unpin),
 ) -> io::Result<Option<(Envelope, usize)>> {
@@ -151,7 +155,7 @@ pub async fn read_frame(
     let envelope_bytes = lengths.get_u32_le() as usize;
     let bodies_bytes = lengths.get_u32_le() as usize;
     if envelope_bytes > ENVELOPE_BYTES_MAX || bodies_bytes > MESSAGE_BYTES_MAX {
-        return Err(malformed("a frame of an impossible length"));
+        return Err(malformed("frame length exceeds the maximum"));
     }
     let bytes = envelope_bytes + bodies_bytes;
     let mut frame = BytesMut::with_capacity(bytes.min(READ_AHEAD_BYTES));
@@ -166,13 +170,13 @@ pub async fn read_frame(
     }
     let mut frame = frame.freeze();
     let mut envelope = Envelope::decode(frame.split_to(envelope_bytes))
-        .map_err(|e| malformed(&format!("an envelope: {e}")))?;
+        .map_err(|e| malformed(&format!("cannot decode envelope: {e}")))?;
     put_bodies(&mut envelope, frame)?;
     Ok(Some((envelope, FRAME_HEAD_BYTES + bytes)))
 }
 
-/// Sends what the outbox gets until it is closed. `has_room` is told of groups that were refused room
-/// before.
+/// Sends the outbox's messages until it is closed. Calls `on_queue_space` with the groups that
+/// found it full earlier.
 pub async fn send_all(
     to: &mut (impl AsyncWrite + Unpin),
     outbox: &Outbox,
@@ -190,7 +194,7 @@ pub async fn send_all(
     to.shutdown().await
 }
 
-/// The envelope of a single message that belongs to the connection.
+/// An envelope with one connection-level message.
 pub fn alone(body: Body) -> Envelope {
     Envelope {
         messages: vec![Message {

@@ -10,13 +10,13 @@ use std::sync::Arc;
 use tidelog_proto::peer::{Envelope, Message};
 use tokio::sync::{Notify, Semaphore, TryAcquireError};
 
-/// Most bytes of requests with a payload that wait for one stream.
+/// Maximum queued payload for one stream, in KiB.
 const BUDGET_KIB: usize = 16 * 1024;
 
 struct Queue {
     messages: VecDeque<(Message, u32)>,
     closed: bool,
-    /// Groups that were refused room, and want to hear of it.
+    /// Groups that found the queue full and must be notified when it has space.
     refused: Vec<u64>,
 }
 
@@ -24,7 +24,7 @@ struct Queue {
 pub struct Outbox {
     queue: Mutex<Queue>,
     filled: Notify,
-    /// KiB that payloads may still take; control messages do not wait for it.
+    /// Remaining payload capacity in KiB. Control messages are exempt.
     budget: Semaphore,
 }
 
@@ -41,13 +41,13 @@ impl Outbox {
         })
     }
 
-    /// Queues a message at once. False when the stream is gone.
+    /// Queues a message regardless of the budget. Returns false if the stream is closed.
     pub fn push(&self, message: Message) -> bool {
         self.push_charged(message, 0)
     }
 
-    /// Queues a message of a group with `bytes` of payload. [`Sent::NoRoom`]: too many others wait,
-    /// and [`Outbox::room`] names the group when they do not any more.
+    /// Queues a group's message with `bytes` of payload. After [`Sent::NoRoom`],
+    /// [`Outbox::take_unblocked`] returns the group once the queue has space.
     pub fn push_if_room(&self, message: Message, bytes: usize) -> Sent {
         let kib = match bytes {
             0 => 0,
@@ -56,7 +56,8 @@ impl Outbox {
         let mut taken = self.budget.try_acquire_many(kib);
         if let Err(TryAcquireError::NoPermits) = taken {
             self.queue.lock().refused.push(message.group);
-            // All that waited may have been sent just before, and nothing else would tell the group.
+            // Try again: the queue may have drained just now, and then nothing would notify the
+            // group.
             taken = self.budget.try_acquire_many(kib);
         }
         match taken {
@@ -70,7 +71,7 @@ impl Outbox {
         }
     }
 
-    /// The groups that were refused room, once there is some again.
+    /// Takes the groups that found the queue full, once it has space again.
     pub fn room(&self) -> Vec<u64> {
         if self.budget.available_permits() < BUDGET_KIB / 2 {
             return Vec::new();
@@ -90,7 +91,7 @@ impl Outbox {
         true
     }
 
-    /// Ends the stream; what was not sent is dropped.
+    /// Ends the stream and drops unsent messages.
     pub fn close(&self) {
         let mut queue = self.queue.lock();
         queue.closed = true;
@@ -100,7 +101,7 @@ impl Outbox {
         self.filled.notify_one();
     }
 
-    /// Ends the stream after what is queued has been sent.
+    /// Ends the stream once the queued messages are sent.
     pub fn finish(&self) {
         self.queue.lock().closed = true;
         self.filled.notify_one();
@@ -126,7 +127,7 @@ impl Outbox {
         (!envelope.messages.is_empty()).then_some(envelope)
     }
 
-    /// The next envelope, once there is one; `None` when the outbox is closed.
+    /// Waits for the next envelope; `None` once the outbox is closed.
     pub async fn next(&self) -> Option<Envelope> {
         loop {
             if let Some(envelope) = self.take() {

@@ -22,18 +22,17 @@ use tonic::transport::Endpoint;
 
 const RECONNECT_MIN: Duration = Duration::from_millis(20);
 const RECONNECT_MAX: Duration = Duration::from_millis(250);
-/// An attempt to connect is given up and made again after this: of a network that is back, the next
-/// one hears sooner.
+/// Connect timeout. It is short because a new attempt notices a recovered network sooner.
 pub const CONNECT_LIMIT: Duration = Duration::from_millis(500);
-/// How long a broker that takes connections may need to introduce itself: it may be busy.
+/// How long a broker that accepted the connection may take to send its hello. It may be overloaded.
 pub const HELLO_LIMIT: Duration = Duration::from_secs(5);
-/// Heartbeats go over the bulk connection when nothing else has for so long: behind batches on a
-/// slow link they would come late.
+/// Heartbeats use the bulk connection once it has been idle for this long. Otherwise they could be
+/// delayed behind batches on a slow link.
 const BULK_QUIET: Duration = Duration::from_secs(10);
-/// Of those, one in so many goes over gRPC all the same, so that nothing on the way takes that for
-/// unused.
+/// Even then, one in this many heartbeats uses gRPC, so that no middlebox drops that connection as
+/// idle.
 const GRPC_EVERY: u64 = 32;
-/// A larger call goes over the bulk connection as well, where it keeps no heartbeat waiting.
+/// Larger RPCs use the bulk connection, where they do not delay heartbeats.
 const SMALL_CALL_BYTES_MAX: usize = 64 << 10;
 
 /// Why a request has no reply.
@@ -42,14 +41,14 @@ pub enum RequestError {
     /// The request was not sent.
     #[error("no connection to broker {0}")]
     Disconnected(BrokerId),
-    /// The request may have been carried out.
+    /// The request may have been executed.
     #[error("the connection to broker {0} was lost before it responded")]
     ConnectionLost(BrokerId),
-    #[error("broker {peer} refused: {reason}")]
+    #[error("broker {peer} rejected the request: {reason}")]
     Refused { peer: BrokerId, reason: String },
-    #[error("broker {0} did not answer in time")]
+    #[error("broker {0} did not respond in time")]
     Timeout(BrokerId),
-    #[error("broker {0} answered with another kind of message")]
+    #[error("broker {0} sent an unexpected response")]
     Unexpected(BrokerId),
 }
 
@@ -59,7 +58,7 @@ struct Connection {
     bulk: Arc<Outbox>,
     opened: Instant,
     bulk_used: Instant,
-    /// Heartbeats since `bulk` is quiet.
+    /// Heartbeats sent since `bulk` became idle.
     quiet_beats: u64,
     pending: HashMap<u64, oneshot::Sender<Body>>,
 }
@@ -82,8 +81,8 @@ impl Connection {
         &self.bulk
     }
 
-    /// Where the next heartbeat goes. A message over gRPC costs several times what a frame does,
-    /// and between brokers at rest there is little else.
+    /// The connection for the next heartbeat. A gRPC message costs several times as much as a bulk
+    /// frame, and heartbeats are most of the traffic between idle brokers.
     fn for_heartbeat(&mut self) -> &Outbox {
         if self.bulk_used.elapsed() < BULK_QUIET {
             return &self.outbox;
@@ -97,27 +96,28 @@ impl Connection {
     }
 }
 
-/// One other broker, as seen from here.
+/// The connection to another broker, and its liveness.
 pub struct Peer {
     pub id: BrokerId,
     address: Mutex<String>,
     /// `Some` while a stream is up.
     connection: Mutex<Option<Connection>>,
-    /// Woken when there is one again.
+    /// Notified when a connection is established.
     back: Notify,
-    /// Why the last stream ended, or did not begin.
+    /// Why the last stream ended or failed to open.
     trouble: Mutex<String>,
     next_request: AtomicU64,
     heard_ms: AtomicU64,
-    /// For how long it has said nothing, of the time in which this broker could have heard it.
+    /// How long the peer has been unresponsive, counting only time in which this process was
+    /// running.
     silent_ms: AtomicU64,
     alive: AtomicBool,
-    /// It said that it is about to stop.
+    /// The peer has announced that it is shutting down.
     stopping: AtomicBool,
     closed: AtomicBool,
-    /// Newest `metadata.version` its build knows, as its last hello said; 0 before the first.
+    /// Newest `metadata.version` that the peer supports, from its last hello; 0 before the first.
     metadata_version: AtomicU32,
-    /// Breaks the present stream, or the wait before the next try.
+    /// Interrupts the current stream, or the backoff before the next attempt.
     kick: Notify,
 }
 
@@ -177,7 +177,7 @@ impl Peer {
         self.stopping.store(stopping, Ordering::Release);
     }
 
-    /// `None` while it has not introduced itself.
+    /// `None` until the peer has sent a hello.
     pub fn known_metadata_version(&self) -> Option<u32> {
         let version = self.metadata_version.load(Ordering::Acquire);
         (version > 0).then_some(version)
@@ -208,14 +208,14 @@ impl Peer {
         }
     }
 
-    /// Why it cannot be spoken to, in words for people; `None` while it can.
+    /// A human-readable reason why the peer is unreachable; `None` if it is reachable.
     pub fn trouble(&self) -> Option<String> {
         if self.is_alive() && self.is_connected() {
             return None;
         }
         let trouble = self.trouble.lock().clone();
         if trouble.is_empty() {
-            return Some(format!("no answer from {} yet", self.address.lock()));
+            return Some(format!("no response from {} yet", self.address.lock()));
         }
         Some(trouble)
     }
@@ -225,8 +225,9 @@ impl Peer {
         self.alive.store(true, Ordering::Release);
     }
 
-    /// Marks the peer dead when it was silent for too long, of which `counted` has passed since the
-    /// last look at `last_ms`. True when that is news.
+    /// Marks the peer as dead if it has been unresponsive for longer than `suspicion`. `counted` is
+    /// the time to add since the last check at `last_ms`. Returns true if the peer is newly
+    /// suspected.
     pub(crate) fn check_silence(
         &self,
         last_ms: u64,
@@ -245,7 +246,7 @@ impl Peer {
     fn suspect(&self) -> bool {
         let news = self.alive.swap(false, Ordering::AcqRel);
         if news {
-            // Requests under way would wait for ever on a peer that hangs.
+            // In-flight requests to a hung peer would otherwise wait forever.
             self.disconnect();
             self.kick.notify_one();
         }
@@ -265,7 +266,7 @@ impl Peer {
         }
     }
 
-    /// Tells it that this broker is alive, if there is a connection.
+    /// Sends a heartbeat, if there is a connection.
     pub fn send_heartbeat(&self, heartbeat: wire::Heartbeat) {
         if let Some(connection) = &mut *self.connection.lock() {
             connection.for_heartbeat().push(Message {
@@ -276,7 +277,7 @@ impl Peer {
         }
     }
 
-    /// Sends without expecting a reply; lost when there is no connection.
+    /// Sends a message without expecting a reply. It is dropped if there is no connection.
     pub fn send(&self, group: u64, body: Body) {
         if let Some(connection) = &*self.connection.lock() {
             connection.outbox.push(Message {
@@ -290,7 +291,7 @@ impl Peer {
     fn register(&self, bulk: bool) -> Option<(u64, Arc<Outbox>, oneshot::Receiver<Body>)> {
         let mut connection = self.connection.lock();
         let connection = connection.as_mut()?;
-        // Odd numbers are those of Raft cores.
+        // Odd request ids are used by Raft cores.
         let request = self.next_request.fetch_add(2, Ordering::Relaxed);
         let (reply, receiver) = oneshot::channel();
         connection.pending.insert(request, reply);
@@ -308,8 +309,8 @@ impl Peer {
         }
     }
 
-    /// Sends what the Raft core of a group has to say; the reply comes to [`Handler::answered`].
-    /// `request` is an odd number, or 0 where no reply is expected.
+    /// Sends a Raft message of a group; the reply goes to [`Handler::answered`]. `request` is an
+    /// odd id, or 0 if no reply is expected.
     pub fn send_raft(&self, group: u64, request: u64, body: Body, bytes: usize) -> Sent {
         let outbox = match &mut *self.connection.lock() {
             Some(connection) => connection.use_bulk().clone(),
@@ -369,7 +370,7 @@ impl Peer {
     }
 }
 
-/// Keeps one stream to the peer until the transport is closed or gone.
+/// Maintains one stream to the peer until the transport is closed or dropped.
 async fn keep_connected(peer: Arc<Peer>, transport: Weak<Transport>, handler: Arc<dyn Handler>) {
     let mut pause = RECONNECT_MIN;
     while !peer.closed.load(Ordering::Acquire) {
@@ -382,7 +383,8 @@ async fn keep_connected(peer: Arc<Peer>, transport: Weak<Transport>, handler: Ar
                 "the stream ended".to_owned()
             }
             Err(error) => {
-                // Nobody listens there: the process is gone, no need to wait for silence.
+                // Connection refused means that the process is gone, so do not wait for the
+                // suspicion timeout.
                 if error.refused && peer.suspect() {
                     handler.suspected(peer.id);
                 }
@@ -404,10 +406,10 @@ async fn keep_connected(peer: Arc<Peer>, transport: Weak<Transport>, handler: Ar
     }
 }
 
-/// Why there is no stream to a peer, or no longer one.
+/// Why a stream to a peer failed to open or ended.
 struct StreamError {
     reason: String,
-    /// Its machine says that nobody listens.
+    /// The TCP connection was refused.
     refused: bool,
 }
 
@@ -453,12 +455,12 @@ async fn run_stream(
             .stream()
             .inspect(move |e| transport.count_out(e.encoded_len()))
     };
-    // A peer that accepts connections but does not serve them must not hold this up.
+    // A peer that accepts connections but does not serve them must not block this task.
     let response = timeout(HELLO_LIMIT, client.exchange(counted))
         .await
         .map_err(|_| "open stream: timed out".to_owned())?
         .map_err(|e| match e.source() {
-            // How it broke is another thing each time, and would be told each time.
+            // Omit the cause: it varies between attempts, so each would be logged as a new error.
             Some(_) => format!("{address} has closed the connection{}", transport.remedy()),
             None => format!("open stream to {address}: {}", e.message()),
         })?;
@@ -495,7 +497,7 @@ async fn run_stream(
     result
 }
 
-/// Checks the hello that a connection is answered with.
+/// Validates the hello that a peer responds with.
 fn introduced(
     peer: &Peer,
     transport: &Transport,
@@ -515,7 +517,7 @@ fn introduced(
             }
             let expected = peer.id;
             Err(format!(
-                "broker {id} answers where broker {expected} should"
+                "found broker {id} at the address of broker {expected}"
             ))
         }
         Some(Body::Refused(refused)) => {
@@ -523,7 +525,7 @@ fn introduced(
             transport.refusals.refused_by(peer.id, kind, &reason);
             Err(reason)
         }
-        _ => Err("no hello came".to_owned()),
+        _ => Err("no hello received".to_owned()),
     }
 }
 
@@ -532,7 +534,7 @@ fn received(peer: &Peer, transport: &Transport, handler: &dyn Handler, envelope:
     for message in envelope.messages {
         match message.body {
             Some(Body::Refused(refused)) if message.request == 0 => {
-                tracing::debug!(peer = peer.id.0, "refused: {}", refused.reason);
+                tracing::debug!(peer = peer.id.0, "rejected: {}", refused.reason);
             }
             Some(body) if message.request % 2 == 1 => {
                 handler.answered(peer.id, message.group, message.request, &body);
@@ -543,7 +545,7 @@ fn received(peer: &Peer, transport: &Transport, handler: &dyn Handler, envelope:
     }
 }
 
-/// The open bulk connection to a peer; it ends when this is dropped.
+/// The open bulk connection to a peer. Dropping it closes the connection.
 struct Bulk {
     outbox: Arc<Outbox>,
     tasks: [JoinHandle<()>; 2],
@@ -652,7 +654,7 @@ mod tests {
         let peer = peer();
         peer.heard(1_000);
         assert!(!peer.check_silence(1_000, beat, suspicion));
-        // This process slept for a minute, of which two beats count.
+        // This process was paused for a minute, of which two heartbeat intervals count.
         assert!(!peer.check_silence(61_000, 2 * beat, suspicion));
         for last_ms in [61_100, 61_200, 61_300] {
             assert!(!peer.check_silence(last_ms, beat, suspicion));

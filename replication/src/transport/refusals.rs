@@ -1,7 +1,7 @@
-//! Notices that this broker is the one that does not belong here.
+//! Detects that the cluster permanently rejects this broker.
 //!
-//! A broker whose data folder was wiped, or is another cluster's, is refused by all the others for
-//! ever. It must not look as if it were only waiting for them: it ends, and says why.
+//! A broker whose data directory was wiped, or belongs to another cluster, is rejected by all peers
+//! forever. Instead of appearing to wait for them, it exits and reports why.
 
 use super::Identity;
 use crate::ids::BrokerId;
@@ -11,12 +11,12 @@ use tidelog_proto::peer::refused::Kind;
 use tokio::sync::watch;
 
 pub struct Refusals {
-    /// Of this broker, by those who refuse it for good.
+    /// The peers that permanently reject this broker, with their reasons.
     by: Mutex<BTreeMap<BrokerId, (Kind, String)>>,
-    /// What was last told of each broker that was refused here.
+    /// The last reason logged for each peer that this broker rejected.
     told: Mutex<HashMap<i32, String>>,
     verdict: watch::Sender<Option<String>>,
-    /// First brokers of the cluster, this one included.
+    /// Number of seed brokers, including this one.
     brokers: usize,
 }
 
@@ -34,22 +34,22 @@ impl Refusals {
         self.verdict.subscribe()
     }
 
-    /// A connection with `peer` was accepted by both.
+    /// Records that both sides accepted a connection with `peer`.
     pub fn welcomed(&self, peer: BrokerId) {
         self.by.lock().remove(&peer);
     }
 
-    /// This broker refuses `peer`. That says nothing against itself, unless the two are of
-    /// different clusters.
+    /// Records that this broker rejects `peer`. That counts against this broker only if the two
+    /// belong to different clusters.
     pub fn refusing(&self, peer: BrokerId, kind: Kind, reason: &str) {
         if kind == Kind::OtherCluster {
             self.refused_by(peer, kind, reason);
         }
     }
 
-    /// `peer` refuses this broker, or is of another cluster. One of many may itself be wrong: only
-    /// a majority decides. In a cluster of two the one that knows the other's registration
-    /// does, but nobody can tell whose cluster is the right one.
+    /// Records that `peer` rejects this broker or belongs to another cluster. A single peer may
+    /// itself be at fault, so a majority must agree. In a cluster of two, the broker that holds the
+    /// other's registration decides, but a cluster id mismatch cannot be decided.
     pub fn refused_by(&self, peer: BrokerId, kind: Kind, reason: &str) {
         let majority = self.brokers / 2 + 1;
         let needed = match kind {
@@ -71,24 +71,25 @@ impl Refusals {
         }
         let remedy = match kind {
             Kind::LostData => {
-                "start it with its own data.dir; \"When a disk is replaced\" in docs/operations.md \
-                 tells what to do when that is lost"
+                "start it with its original data.dir; if that is lost, see \"When a disk is \
+                 replaced\" in docs/operations.md"
             }
             Kind::Unregistered => {
-                "the cluster goes on without it; to bring the machine back, start it with an empty data.dir \
-                 under a new broker.id"
+                "the cluster continues without it; to add the machine again, start it with an \
+                 empty data.dir and a new broker.id"
             }
-            Kind::TooOld => "\"Upgrades\" in docs/operations.md tells how builds are changed",
+            Kind::TooOld => "see \"Upgrades\" in docs/operations.md for how to change builds",
             _ => "check data.dir and seed.brokers of this broker",
         };
         let verdict = format!(
-            "{reason} (refused by or refusing broker {}): {remedy}",
+            "{reason} (handshake rejected with broker {}): {remedy}",
             same.join(", ")
         );
         self.verdict.send_replace(Some(verdict));
     }
 
-    /// Whether refusing `peer` for this reason is news: it tries again several times a second.
+    /// Whether rejecting `peer` for this reason should be logged. The peer retries several times
+    /// per second.
     pub fn is_news(&self, peer: i32, reason: &str) -> bool {
         let mut told = self.told.lock();
         if told.get(&peer).is_some_and(|t| t == reason) {

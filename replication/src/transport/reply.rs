@@ -1,10 +1,10 @@
-//! Replies to what a peer has asked.
+//! Replies to peers' requests.
 
 use super::outbox::Outbox;
 use std::sync::Arc;
 use tidelog_proto::peer::{Message, Refused, TransferLeaderReply, message::Body};
 
-/// Where the reply to one message goes, from any thread. Who asked is refused when this is dropped.
+/// Sends the reply to one message, from any thread. Dropping it rejects the request.
 pub struct ReplyTo {
     outbox: Option<Arc<Outbox>>,
     group: u64,
@@ -21,7 +21,7 @@ impl ReplyTo {
         }
     }
 
-    /// For what nobody has asked.
+    /// A handle that discards its reply.
     #[cfg(debug_assertions)]
     pub fn nobody() -> ReplyTo {
         ReplyTo {
@@ -47,7 +47,7 @@ impl ReplyTo {
         }));
     }
 
-    /// Whether this replica takes over what it was handed.
+    /// Replies to a leader transfer request.
     pub fn hand_over(self, accepted: bool, reason: &str) {
         self.send(Body::TransferLeaderReply(TransferLeaderReply {
             accepted,
@@ -70,7 +70,7 @@ impl Drop for ReplyTo {
     fn drop(&mut self) {
         if self.outbox.is_some() {
             self.push(Body::Refused(Refused {
-                reason: "this replica takes nothing at this moment".to_owned(),
+                reason: "this replica is not accepting requests at the moment".to_owned(),
                 ..Default::default()
             }));
         }

@@ -1,12 +1,13 @@
-//! TLS between brokers, over gRPC's connections and bulk ones alike: both sides show certificates.
+//! Mutual TLS between brokers, on both gRPC and bulk connections.
 //!
-//! Who signs for brokers often signs for clients, too. So a certificate is a broker's only where it
-//! names the host of a broker that is known here, or one that somebody has named for those that are
-//! to join. Who calls checks the certificate as every client does: for the host that it has called.
+//! The CA that signs broker certificates often signs client certificates too. A certificate is
+//! therefore accepted only if it names the host of a known broker, or a host configured for joining
+//! brokers. The connecting side verifies the server's certificate against the host that it dialled,
+//! like any client.
 //!
-//! After the handshake the side that was called says whether it takes the other's certificate, in a
-//! byte: [`TAKEN`], or how long the reason is that follows. With TLS 1.3 who calls would otherwise
-//! see no more than a connection that ends.
+//! After the handshake, the accepting side sends one byte: [`ACCEPTED`], or the length of the
+//! rejection reason that follows. With TLS 1.3 the connecting side would otherwise only see the
+//! connection close.
 
 use super::Transport;
 use super::peer::{CONNECT_LIMIT, HELLO_LIMIT};
@@ -25,31 +26,32 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 const TAKEN: u8 = 0;
-/// What a caller that speaks TLS hears where there is none: no message of TLS begins so.
+/// Sent to a TLS caller when TLS is off. No TLS record starts with these bytes.
 const PLAIN_TEXT_ONLY: &[u8] = b"plain text only\n";
-/// A connection that says nothing is given up, and so is a handshake that takes longer.
+/// Timeout for the first byte of a connection, including the TLS handshake.
 const FIRST_WORD_LIMIT: Duration = Duration::from_secs(10);
-/// Troubles that are remembered, so that each is told once. Whoever reaches the port can make more.
+/// Maximum errors remembered for log deduplication. Bounded because any client that reaches the
+/// port can cause more.
 const TOLD_MAX: usize = 1000;
-/// Of what strangers may write into the log: names in certificates can be long.
+/// Maximum length of untrusted text in the log; names in certificates can be long.
 const TOLD_CHARS_MAX: usize = 500;
 
-/// What a broker shows the others, and asks of them.
+/// The TLS identity and trust settings for peer connections.
 pub struct PeerKeys {
     pub acceptor: Acceptor,
     pub connector: Connector,
 }
 
-/// How brokers speak TLS to each other.
+/// TLS settings for peer connections.
 #[derive(Clone)]
 pub struct PeerTls {
-    /// Whether this broker calls others with TLS, and not in plain text.
+    /// Whether outgoing connections use TLS instead of plaintext.
     pub calls: bool,
-    /// Whether others may call in plain text.
+    /// Whether incoming plaintext connections are accepted.
     pub takes_plain_text: bool,
-    /// Replaced when there are new certificates.
+    /// Updated when certificates are reloaded.
     pub keys: watch::Receiver<Arc<PeerKeys>>,
-    /// Calls of others that were refused.
+    /// Number of rejected incoming connections.
     pub refused: Arc<AtomicU64>,
 }
 
@@ -67,14 +69,14 @@ impl fmt::Debug for PeerTls {
     }
 }
 
-/// The way in for other brokers, and out to them.
+/// Security for incoming and outgoing peer connections.
 pub struct Door {
-    /// `None`: all is plain text.
+    /// `None`: plaintext only.
     tls: Option<PeerTls>,
-    /// Hosts, and `*.DOMAIN` for those of a domain, whose certificates are brokers' although none
-    /// is known there.
+    /// Hosts whose certificates are accepted although no broker is known there. `*.DOMAIN` matches
+    /// the hosts of a domain.
     joining: RwLock<Vec<String>>,
-    /// What was told of callers.
+    /// The rejections already logged, by caller address.
     told: Mutex<HashSet<(IpAddr, String)>>,
 }
 
@@ -93,7 +95,7 @@ impl Door {
         }
     }
 
-    /// Says why a caller is refused, once: it tries again several times a second.
+    /// Logs why a caller is rejected, only once: it retries several times per second.
     fn tell(&self, from: SocketAddr, reason: &str) {
         let reason = truncated(reason);
         let mut told = self.told.lock();
@@ -101,11 +103,12 @@ impl Door {
             told.clear();
         }
         if told.insert((from.ip(), reason.clone())) {
-            tracing::warn!("refused a connection from {from} at the peer listener: {reason}");
+            tracing::warn!("rejected a connection from {from} on the peer listener: {reason}");
         }
     }
 
-    /// Who calls from there is welcome: what goes wrong next is news.
+    /// Clears the logged rejections of an accepted caller, so that its next failure is logged
+    /// again.
     fn forget(&self, from: IpAddr) {
         let mut told = self.told.lock();
         if !told.is_empty() {
@@ -118,7 +121,7 @@ impl Transport {
     /// Connects to the broker at `HOST:PORT`.
     ///
     /// # Errors
-    /// Those of [`tidelog_net::Network::connect`], and why there is no handshake.
+    /// Those of [`tidelog_net::Network::connect`], and handshake failures.
     pub(super) async fn call(&self, address: &str) -> io::Result<Stream> {
         let network = self.host.network();
         let stream = network.connect(address, CONNECT_LIMIT).await?;
@@ -127,30 +130,36 @@ impl Transport {
         };
         let keys = tls.keys.borrow().clone();
         let shaken = timeout(HELLO_LIMIT, call(&keys.connector, host_of(address), stream)).await;
-        let shaken = shaken.unwrap_or_else(|_| Err("no handshake in time".to_owned()));
+        let shaken = shaken.unwrap_or_else(|_| Err("the handshake timed out".to_owned()));
         shaken.map_err(|reason| {
             let remedy = match &*reason {
-                NOT_TLS => ": its peer.tls has to be accept before this broker's is connect",
+                NOT_TLS => {
+                    ": set peer.tls=accept on the peer before setting peer.tls=connect on this \
+                     broker"
+                }
                 _ => "",
             };
-            io::Error::other(format!("by TLS: {reason}{remedy}"))
+            io::Error::other(format!("TLS: {reason}{remedy}"))
         })
     }
 
-    /// What may help when others close connections without a word.
+    /// A hint to append to the error when a peer closes the connection without responding.
     pub(super) fn remedy(&self) -> &'static str {
         match &self.door.tls {
             Some(tls) if tls.calls => "",
-            _ => ": where its peer.tls is require, this broker's has to be connect first",
+            _ => ": if the peer has peer.tls=require, this broker needs at least peer.tls=connect",
         }
     }
 
-    /// Lets in who has called. Returns the first byte that it says, and what it is said by; `None`
-    /// where it has left, or is refused, which is told.
+    /// Admits an incoming connection, and returns its first byte and the stream to read from.
+    /// `None` if the caller disconnected or was rejected; rejections are logged.
     pub(super) async fn open(&self, stream: Stream, from: SocketAddr) -> Option<(u8, Stream)> {
         let opened = timeout(FIRST_WORD_LIMIT, self.hear(stream, from)).await;
         opened.unwrap_or_else(|_| {
-            self.refused(from, &format!("it said nothing for {FIRST_WORD_LIMIT:?}"));
+            self.refused(
+                from,
+                &format!("no data received within {FIRST_WORD_LIMIT:?}"),
+            );
             None
         })
     }
@@ -160,7 +169,7 @@ impl Transport {
         let reason = match &self.door.tls {
             None if first == HANDSHAKE => {
                 say_last(stream, PLAIN_TEXT_ONLY).await;
-                "it speaks TLS, which is off here (peer.tls)".to_owned()
+                "the caller uses TLS, which is disabled on this broker (peer.tls)".to_owned()
             }
             Some(tls) if first == HANDSHAKE => match self.shake_hands(tls, stream).await {
                 Ok(mut stream) => {
@@ -171,7 +180,7 @@ impl Transport {
                 Err(reason) => reason,
             },
             Some(tls) if !tls.takes_plain_text => {
-                "it speaks plain text, and only TLS is taken here (peer.tls)".to_owned()
+                "the caller uses plaintext, but this broker requires TLS (peer.tls)".to_owned()
             }
             _ => return Some((first, stream)),
         };
@@ -207,15 +216,15 @@ impl Transport {
             names => names.join(", "),
         };
         let reason = format!(
-            "its certificate names {names}, where no broker is known; one that is to join is named \
-             by peer.hosts first"
+            "its certificate names {names}, where no broker is known; add a joining broker to \
+             peer.hosts first"
         );
         refuse(stream, &reason).await;
         let name = name.unwrap_or_default();
         Err(format!("{reason}; the certificate is for {name}"))
     }
 
-    /// Whether a certificate for these hosts is a broker's.
+    /// Whether a certificate for these hosts identifies a broker.
     fn is_brokers(&self, hosts: &Hosts) -> bool {
         let is_known = self.peers().iter().any(|peer| {
             let is_gone = self.unregistered.read().contains(&peer.id);
@@ -235,10 +244,13 @@ async fn call(connector: &Connector, host: &str, stream: Stream) -> Result<Strea
     let read = stream.read_exact(&mut text).await;
     read.map_err(|error| reason(&error))?;
     let text = String::from_utf8_lossy(&text);
-    Err(format!("it refuses this broker: {}", truncated(&text)))
+    Err(format!(
+        "the peer rejected this broker: {}",
+        truncated(&text)
+    ))
 }
 
-/// Says why, as far as it fits.
+/// Sends the rejection reason, truncated to fit, and closes the connection.
 async fn refuse(stream: Stream, reason: &str) {
     let end = reason.floor_char_boundary(usize::from(u8::MAX));
     let mut verdict = vec![end as u8];
@@ -246,15 +258,15 @@ async fn refuse(stream: Stream, reason: &str) {
     say_last(stream, &verdict).await;
 }
 
-/// Ends a connection with these words, and waits until they were read: where bytes of the other
-/// side are left, the system would throw them away.
+/// Sends a final message and drains the connection. Closing with unread input would reset the
+/// connection and discard the message.
 async fn say_last(mut stream: Stream, words: &[u8]) {
     let said = async {
         stream.write_all(words).await?;
         stream.shutdown().await?;
         tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
     };
-    // Who has left does not want to know.
+    // Errors are irrelevant if the caller has disconnected.
     let _ = timeout(HELLO_LIMIT, said).await;
 }
 
@@ -294,7 +306,7 @@ mod tests {
         let offer = Offer {
             identity: identity.expect("an identity"),
             client_auth: Some(ClientAuth {
-                authorities: authorities.expect("an authority"),
+                authorities: authorities.expect("a CA"),
                 is_required: true,
                 admits: Arc::new(|_| true),
             }),
@@ -308,7 +320,8 @@ mod tests {
         }
     }
 
-    /// With TLS: whether it calls by that, whether it takes plain text, and its keys.
+    /// `tls` holds whether outgoing connections use TLS, whether plaintext is accepted, and the
+    /// keys.
     fn transport(broker: i32, tls: Option<(bool, bool, PeerKeys)>) -> Arc<Transport> {
         let identity = Identity {
             broker: BrokerId(broker),
@@ -330,7 +343,7 @@ mod tests {
         Transport::new(Host::System, identity, timing, tls)
     }
 
-    /// Calls `to` and says a word, which is heard; or what the caller is told.
+    /// Connects to `to` and sends one byte. Returns the byte received, or the caller's error.
     async fn call(from: &Transport, to: &Transport) -> Result<Option<u8>, String> {
         let listener = Network::System.bind("127.0.0.1:0").await.expect("bound");
         let address = format!("127.0.0.1:{}", listener.port().expect("a port"));
@@ -353,7 +366,7 @@ mod tests {
 
     #[tokio::test]
     async fn only_certificates_of_known_hosts_are_brokers() {
-        let authority = Authority::new("CA").expect("an authority");
+        let authority = Authority::new("CA").expect("a CA");
         let here = || keys(&authority, &["127.0.0.1"]);
         let to = transport(1, Some((true, false, here())));
         let client = transport(
@@ -364,7 +377,7 @@ mod tests {
             .await
             .expect_err("a client's certificate");
         assert!(
-            refused.contains("it refuses this broker: its certificate names b4.example.com"),
+            refused.contains("the peer rejected this broker: its certificate names b4.example.com"),
             "{refused}"
         );
         to.set_joining(vec!["*.example.com".to_owned()]);
@@ -377,10 +390,10 @@ mod tests {
         assert_eq!(refused, Some(1));
     }
 
-    /// By the steps of a change from plain text to TLS: off, accept, connect, require.
+    /// The steps of a migration from plaintext to TLS: off, accept, connect, require.
     #[tokio::test]
     async fn neighbouring_steps_understand_each_other() {
-        let authority = Authority::new("CA").expect("an authority");
+        let authority = Authority::new("CA").expect("a CA");
         let step = |number| {
             let modes = [
                 None,
@@ -398,7 +411,8 @@ mod tests {
             for to in 0..4_usize {
                 let heard = call(&step(from), &step(to)).await;
                 let is_heard = heard == Ok(Some(b'T'));
-                // Who calls by TLS needs who takes it, and who does not, who takes that.
+                // A TLS caller needs a peer that accepts TLS; a plaintext caller needs one that
+                // accepts plaintext.
                 let expected = if from < 2 { to < 3 } else { to > 0 };
                 assert_eq!(is_heard, expected, "{from} to {to}: {heard:?}");
                 assert!(from.abs_diff(to) > 1 || is_heard, "{from} to {to}");
@@ -406,7 +420,7 @@ mod tests {
         }
         let refused = call(&step(2), &step(0)).await.expect_err("no TLS");
         assert!(
-            refused.contains("its peer.tls has to be accept before"),
+            refused.contains("set peer.tls=accept on the peer before"),
             "{refused}"
         );
     }

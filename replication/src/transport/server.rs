@@ -1,5 +1,5 @@
-//! The incoming side: one gRPC call and one bulk connection a peer, both on the peer listener; the
-//! messages of each handled in order, replies coalesced.
+//! The incoming side: one gRPC call and one bulk connection per peer, both on the peer listener.
+//! The messages of each are handled in order, and replies are coalesced.
 
 use super::outbox::Outbox;
 use super::{Handler, HelloRefused, MESSAGE_BYTES_MAX, ReplyTo, Transport, WINDOW_BYTES, bulk};
@@ -23,12 +23,12 @@ use tokio::task::JoinSet;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-/// Connections accepted that gRPC has not taken yet.
+/// Maximum accepted connections waiting for the gRPC server.
 const ACCEPTED_MAX: usize = 16;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Time from the start of a connection to an accepted hello, including the TLS handshake.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(15);
-/// The port takes this many connections, plus [`CONNECTIONS_PER_PEER`] for each known broker.
+/// The port accepts this many connections, plus [`CONNECTIONS_PER_PEER`] for each known broker.
 const CONNECTIONS_BASE: usize = 128;
 /// A broker uses two. The others are for connections that it has replaced but that are still open.
 const CONNECTIONS_PER_PEER: usize = 8;
@@ -42,8 +42,7 @@ struct Service {
     stop: watch::Receiver<bool>,
 }
 
-/// Binds the peer listener; apart from [`serve`] so that a taken port is found before anything
-/// else happens.
+/// Binds the peer listener. Separate from [`serve`], so that a port conflict is detected first.
 pub(crate) async fn bind(host: &Host, address: &str) -> Result<Listener, ReplicationError> {
     host.network()
         .bind(address)
@@ -118,7 +117,7 @@ async fn accept(
 }
 
 impl Service {
-    /// Tells the two kinds of connections apart by their first byte.
+    /// Routes a connection to gRPC or the bulk protocol, by its first byte.
     async fn route(
         self,
         stream: Stream,
@@ -160,13 +159,15 @@ impl Service {
         }
     }
 
-    /// One bulk connection, until it ends.
+    /// Serves one bulk connection until it ends.
     async fn serve_bulk(mut self, stream: Stream, activity: Activity) {
         let (from, mut to) = stream.into_split();
         let mut from = bulk::buffered(from);
         let mut magic = [0; bulk::MAGIC.len()];
         if from.read_exact(&mut magic).await.is_err() || magic != *bulk::MAGIC {
-            tracing::warn!("peer listener: a connection that is neither gRPC nor a broker's");
+            tracing::warn!(
+                "peer listener: closed a connection that uses neither gRPC nor the bulk protocol"
+            );
             return;
         }
         let outbox = Outbox::new();
@@ -177,7 +178,7 @@ impl Service {
             let (outbox, transport) = (outbox.clone(), self.transport.clone());
             replies.spawn(async move {
                 if let Err(error) = bulk::send_all(&mut to, &outbox, &transport, |_| {}).await {
-                    tracing::debug!("replies to a peer: {error}");
+                    tracing::debug!("cannot send replies to a peer: {error}");
                     outbox.close();
                 }
             });
@@ -191,7 +192,7 @@ impl Service {
                 Ok(Some((envelope, bytes))) => {
                     self.transport.count_in(bytes);
                     if !session.receive_all(envelope) {
-                        // The refusal still has to leave.
+                        // Flush the rejection before closing.
                         outbox.finish();
                         replies.join_next().await;
                         return;
@@ -232,7 +233,7 @@ impl PeerService for Service {
     }
 }
 
-/// One peer's call.
+/// One incoming gRPC call or bulk connection.
 struct Session {
     transport: Arc<Transport>,
     handler: Arc<dyn Handler>,
@@ -253,7 +254,7 @@ impl Session {
             let Ok(Some(envelope)) = envelope else { break };
             self.transport.count_in(envelope.encoded_len());
             if !self.receive_all(envelope) {
-                // The refusal still has to leave.
+                // Flush the rejection before closing.
                 self.outbox.finish();
                 return;
             }
@@ -261,7 +262,7 @@ impl Session {
         self.outbox.close();
     }
 
-    /// False when the peer has to be turned away.
+    /// Returns false if the peer is rejected.
     fn receive_all(&mut self, envelope: Envelope) -> bool {
         if let Some(from) = self.from {
             self.transport.heard(from);
@@ -269,7 +270,7 @@ impl Session {
         envelope.messages.into_iter().all(|m| self.receive(m))
     }
 
-    /// False when the peer has to be turned away.
+    /// Returns false if the peer is rejected.
     fn receive(&mut self, message: Message) -> bool {
         let Some(body) = message.body else {
             return true;
@@ -298,7 +299,7 @@ impl Session {
                     && !hello.address.is_empty()
                     && self.transport.peer(id).is_none()
                 {
-                    // One that joins: it has to hear from this broker, too.
+                    // A joining broker also needs a connection from this one.
                     self.transport.set_peer(id, &hello.address, &self.handler);
                 }
                 self.transport.heard(id);
@@ -312,7 +313,7 @@ impl Session {
                 let refusals = &self.transport.refusals;
                 refusals.refusing(BrokerId(peer), kind, &reason);
                 if self.transport.refusals.is_news(peer, &reason) {
-                    tracing::error!("refused a peer: {reason}");
+                    tracing::error!("rejected a peer: {reason}");
                 }
                 let kind = kind.into();
                 (false, Body::Refused(Refused { reason, kind }))

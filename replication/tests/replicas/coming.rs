@@ -1,10 +1,10 @@
-//! Where batches will be that are proposed and not applied.
+//! Offset prediction for batches that are proposed but not yet applied.
 
 use super::room::{Member, leader, seeds, write};
 use bytes::Bytes;
 use tidelog_storage::batch::{BatchBuilder, batch_crc};
 
-/// A generator of numbers that are the same in every run.
+/// A deterministic random number generator.
 struct Numbers(u64);
 
 impl Numbers {
@@ -17,7 +17,7 @@ impl Numbers {
     }
 }
 
-/// `records` of a producer whose next sequence number is `sequence`; −1: of nobody.
+/// A batch of `records` records starting at `sequence`; producer −1 means no producer id.
 fn batch(producer: i64, sequence: i32, records: i32) -> Bytes {
     let mut builder = BatchBuilder::new(0, 0, 1, None);
     (0..records).for_each(|_| builder.push(b"", Some(b"value")));
@@ -32,10 +32,10 @@ fn batch(producer: i64, sequence: i32, records: i32) -> Bytes {
     batch.into()
 }
 
-/// Producers pipeline, repeat themselves and leave gaps. Where a place is told, the batch is there.
+/// Producers pipeline, retry and leave gaps. Every predicted offset must be correct.
 #[test]
 fn a_place_that_is_told_is_where_the_batch_will_be() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a temp dir");
     let seeds = seeds(1);
     let members = [Member::start(dir.path(), 1, &seeds)];
     assert_eq!(write(&members), 0);
@@ -51,7 +51,7 @@ fn a_place_that_is_told_is_where_the_batch_will_be() {
                 let next = sequences[number];
                 match numbers.below(8) {
                     0 => batch(-1, -1, records),
-                    // Repeated, or something that is not the next batch.
+                    // A duplicate or out-of-order batch.
                     1 => batch(producer(number), (next - records).max(0), records),
                     2 => batch(producer(number), next + 5, records),
                     _ => {
@@ -69,7 +69,7 @@ fn a_place_that_is_told_is_where_the_batch_will_be() {
         }
     }
     assert!(told > 600, "{told}");
-    // In order nothing is left open.
+    // For in-order batches every offset is predicted.
     let in_order: Vec<_> = (0..20).map(|n| batch(9_000, n, 1)).collect();
     let first = member.end();
     for ((place, written), offset) in member.propose_and(in_order).into_iter().zip(first..) {

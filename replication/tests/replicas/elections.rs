@@ -2,12 +2,12 @@
 
 use super::room::{Member, seeds, until};
 
-/// Found with 10,000 partitions: each stood for election again before it was answered, and so all
-/// together kept one another from it for a minute.
+/// Found with 10,000 partitions: each retried its election before the responses arrived, and the
+/// resulting storm prevented any from finishing for a minute.
 #[test]
 fn hundreds_of_partitions_elect_without_a_storm() {
     const PARTITIONS: i32 = 300;
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a temp dir");
     let seeds = seeds(3);
     let ids = 1..=3;
     let mut members: Vec<Member> = ids
@@ -17,13 +17,13 @@ fn hundreds_of_partitions_elect_without_a_storm() {
         member.open_more(dir.path(), PARTITIONS, &seeds);
     }
     let led = |members: &[Member]| members.iter().map(|m| m.led_and_stood().0).sum::<u64>();
-    // With the metadata, and the partition that members start with.
+    // Plus the metadata group and the partition that every member starts with.
     let all = PARTITIONS as u64 + 2;
-    until("all are led", || led(&members) == all);
+    until("all groups have a leader", || led(&members) == all);
     let stood = |members: &[Member]| members.iter().map(|m| m.led_and_stood().1).sum::<u64>();
     let before = stood(&members[1..]);
     members.remove(0).crash();
-    until("all are led again", || led(&members) == all);
+    until("all groups have a leader again", || led(&members) == all);
     let elections = stood(&members) - before;
     assert!(
         elections <= 5 * all,

@@ -1,12 +1,12 @@
-//! A replica whose Raft core has ended.
+//! A replica whose Raft core has failed.
 
 use super::room::{Member, leader, seeds, until, write};
 
-/// Its broker lives on and answers its peers, so nobody suspects it.
+/// The replica's broker stays alive and responsive, so the failure detector does not suspect it.
 #[cfg(debug_assertions)]
 #[test]
 fn the_others_go_on_without_a_leader_whose_core_has_ended() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a temp dir");
     let seeds = seeds(3);
     let members: Vec<Member> = (1..=3)
         .map(|id| Member::start(dir.path(), id, &seeds))
@@ -14,9 +14,11 @@ fn the_others_go_on_without_a_leader_whose_core_has_ended() {
     assert_eq!(write(&members), 0);
     let ended = leader(&members);
     ended.end_core();
-    until("it says that it leads no more", || !ended.leads());
+    until("the failed replica reports that it no longer leads", || {
+        !ended.leads()
+    });
     assert_eq!(write(&members), 1);
-    assert!(!ended.leads(), "another leads");
+    assert!(!ended.leads(), "another replica leads");
     for member in members {
         member.stop();
     }

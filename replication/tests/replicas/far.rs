@@ -1,4 +1,4 @@
-//! Nodes far from each other.
+//! Nodes with high network latency between them.
 
 use super::room::{Member, seeds, until};
 use std::io::{Read, Write};
@@ -8,7 +8,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 use tidelog_replication::PeerAddress;
 
-/// Takes connections and passes all on to `to`, `late` in both directions; its own address.
+/// Starts a proxy to `to` that adds `delay` in both directions, and returns its address.
 fn relay(to: &PeerAddress, late: Duration) -> PeerAddress {
     let socket = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = socket.local_addr().expect("bound").to_string();
@@ -53,17 +53,17 @@ fn pass_on(mut from: TcpStream, mut to: TcpStream, late: Duration) {
     });
 }
 
-/// The answers that prove that a majority still follows come later than openraft would like.
+/// Confirming the leader's majority must tolerate slow responses.
 #[test]
 fn a_quiet_partition_is_written_to_though_answers_take_long() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a temp dir");
     let homes = seeds(3);
     let late = Duration::from_millis(75);
     let ways: Vec<PeerAddress> = homes.iter().map(|home| relay(home, late)).collect();
     let start =
         |home: &PeerAddress| Member::start_behind(dir.path(), home.broker.0, &ways, &home.address);
     let members: Vec<Member> = homes.iter().map(start).collect();
-    until("the preferred one leads", || members[0].leads());
+    until("the preferred replica leads", || members[0].leads());
     until("a write", || members[0].write(9) == Some(0));
     for offset in 1..3 {
         sleep(Duration::from_millis(1_100));

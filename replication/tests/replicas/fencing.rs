@@ -1,4 +1,4 @@
-//! Batches that may take effect in one place only.
+//! Fenced batches, which take effect only at one offset and epoch.
 
 use super::room::{Member, leader, seeds, until, write};
 use bytes::Bytes;
@@ -13,7 +13,7 @@ pub fn batch(offset: i64, epoch: i32) -> Bytes {
 
 #[test]
 fn a_fenced_batch_waits_for_no_other_place() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a temp dir");
     let seeds = seeds(3);
     let members: Vec<Member> = (1..=3)
         .map(|id| Member::start(dir.path(), id, &seeds))
@@ -21,13 +21,13 @@ fn a_fenced_batch_waits_for_no_other_place() {
     assert_eq!(write(&members), 0);
     let leading = leader(&members);
     let Role::Leader { epoch, .. } = leading.replica.role() else {
-        panic!("it leads");
+        panic!("expected the leader");
     };
-    // Many under way at once: each begins where the one before it ends.
+    // Many batches in flight at once, each starting where the previous one ends.
     let proposals: Vec<_> = (1..20).map(|offset| batch(offset, epoch)).collect();
     let written = leading.propose_fenced(proposals);
     assert!(written.iter().all(Result::is_ok), "{written:?}");
-    // One that is too late takes those behind it along, and the log stays as it is.
+    // A stale batch also fails those after it, and the log is unchanged.
     let late = [batch(5, epoch), batch(21, epoch), batch(20, epoch - 1)];
     for refused in leading.propose_fenced(late.to_vec()) {
         assert!(
@@ -36,7 +36,9 @@ fn a_fenced_batch_waits_for_no_other_place() {
         );
     }
     assert_eq!(write(&members), 20);
-    until("everyone has all", || members.iter().all(|m| m.end() == 21));
+    until("all replicas have all records", || {
+        members.iter().all(|m| m.end() == 21)
+    });
     assert!(leading.confirm_leader(epoch) && !leading.confirm_leader(epoch + 1));
     for member in &members {
         assert!(member.leads() || !member.confirm_leader(epoch));
