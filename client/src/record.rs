@@ -1,4 +1,4 @@
-//! Records as people write and read them.
+//! The record types for producing and consuming.
 
 use bytes::Bytes;
 use std::sync::Arc;
@@ -6,32 +6,32 @@ use std::sync::Arc;
 /// A header of a record. Keys may repeat.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Header {
-    /// Its name, in UTF-8; may be empty.
+    /// The header name; may be empty.
     pub key: String,
-    /// Any bytes; None is null, which is not the same as empty.
+    /// The value. `None` is null, which differs from empty.
     pub value: Option<Bytes>,
 }
 
 /// A record to produce.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Record {
-    /// Shared, so that many records of one topic cost no allocation for it.
+    /// The topic name, shared to avoid an allocation per record.
     pub topic: Arc<str>,
-    /// None: chosen by key, or to spread records without one.
+    /// The partition. With `None`, the partitioner chooses one.
     pub partition: Option<i32>,
-    /// What the record is about: records of equal keys go to one partition, in order, and
-    /// compaction keeps the last of them. None: about nothing in particular.
+    /// The key, if any. Records with equal keys go to the same partition, in order, and compaction
+    /// keeps the latest of them.
     pub key: Option<Bytes>,
-    /// None is a tombstone: compaction forgets the key.
+    /// The value. `None` is a tombstone, which makes compaction delete the key.
     pub value: Option<Bytes>,
-    /// Written and read in this order.
+    /// The headers, whose order is preserved.
     pub headers: Vec<Header>,
-    /// Milliseconds since 1970; None: now.
+    /// The timestamp in milliseconds since the Unix epoch. `None` uses the current time.
     pub timestamp_ms: Option<i64>,
 }
 
 impl Record {
-    /// A record with a value for a topic; without a key, headers, or a partition of choice.
+    /// Creates a record with a value and no key, headers or explicit partition.
     pub fn new(topic: impl Into<Arc<str>>, value: impl Into<Bytes>) -> Record {
         Record {
             topic: topic.into(),
@@ -47,8 +47,8 @@ impl Record {
         self
     }
 
-    /// Sets [`Record::partition`]; [`Error::UnknownPartition`](crate::Error::UnknownPartition) when
-    /// the topic has no such one.
+    /// Sets [`Record::partition`]. Sending fails with
+    /// [`Error::UnknownPartition`](crate::Error::UnknownPartition) if the partition does not exist.
     #[must_use]
     pub fn with_partition(mut self, partition: i32) -> Record {
         self.partition = Some(partition);
@@ -62,7 +62,7 @@ impl Record {
         self
     }
 
-    /// Adds a header behind those it has.
+    /// Appends a header.
     #[must_use]
     pub fn with_header(mut self, key: impl Into<String>, value: impl Into<Bytes>) -> Record {
         self.headers.push(Header {
@@ -73,23 +73,23 @@ impl Record {
     }
 }
 
-/// A record as consumed.
+/// A consumed record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConsumerRecord {
-    /// Where it was read; clones share the name.
+    /// The topic name, shared between clones.
     pub topic: Arc<str>,
-    /// The partition it was read from.
+    /// The partition index.
     pub partition: i32,
-    /// Its place in the partition.
+    /// The record's offset.
     pub offset: i64,
-    /// Milliseconds since 1970; when it was made or appended, as the topic is configured. -1 when
-    /// it has none, as those that Apache Kafka before 0.10 wrote.
+    /// The create time or log append time, depending on the topic, in milliseconds since the Unix
+    /// epoch. It is -1 for records without one, as written by Apache Kafka before 0.10.
     pub timestamp_ms: i64,
-    /// The record's key, a slice of the batch it was fetched in; None when it has none.
+    /// The key, if any, as a slice of the fetched batch.
     pub key: Option<Bytes>,
-    /// Its value, a slice of the same batch: whoever keeps it for long should copy it. None is a
+    /// The value, as a slice of the fetched batch; copy it if you keep it for long. `None` is a
     /// tombstone.
     pub value: Option<Bytes>,
-    /// Its headers in the order they were written.
+    /// The headers, in the order in which they were written.
     pub headers: Vec<Header>,
 }

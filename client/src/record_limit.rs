@@ -1,9 +1,9 @@
-//! Records that a topic does not take: how the refusal reads, and what it says about the topic.
+//! Formats and parses the errors for records that a topic rejects.
 
 use crate::error::Error;
 use crate::error_code::ErrorCode;
 
-/// The setting of a topic that a record was too large for.
+/// The topic config that a record exceeded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RecordLimit {
@@ -11,27 +11,27 @@ pub struct RecordLimit {
     pub topic: String,
     /// `max.message.bytes` or `segment.bytes`.
     pub setting: &'static str,
-    /// What the setting has to be at least for the record to be taken.
+    /// The minimum value of the config that would admit the record.
     pub bytes: usize,
 }
 
 const PRODUCE: &str = "produce to ";
 const RECORD: &str = " a record that takes ";
-const BESIDE: &str = " in one batch with records that are refused";
+const BESIDE: &str = " in one batch with rejected records";
 
-/// What was asked of a broker that refused a record of `bytes` because of `setting`.
+/// The operation text for a record of `bytes` that was rejected because of `setting`.
 pub(crate) fn describe(topic: &str, partition: i32, bytes: usize, setting: &str) -> String {
     format!("{PRODUCE}{topic}-{partition}{RECORD}{bytes} bytes, more than {setting}")
 }
 
-/// What was asked of a broker that refused a record because of others in its batch.
+/// The operation text for a record that was rejected because of other records in its batch.
 pub(crate) fn describe_beside(topic: &str, partition: i32) -> String {
     format!("{PRODUCE}{topic}-{partition}{BESIDE}")
 }
 
 impl Error {
-    /// Whether a record is not written because of what is in it, so that it fails again however
-    /// often it is sent. Not so for one that was refused with the rest of its batch.
+    /// Whether the record itself caused the error, so that resending it always fails. Returns
+    /// `false` for a record that was only rejected along with its batch.
     pub fn blames_record(&self) -> bool {
         match self {
             Error::RecordTooLarge { .. } => true,
@@ -46,7 +46,7 @@ impl Error {
         }
     }
 
-    /// What would have to be set for the record to be taken, if a topic refused it for its size.
+    /// If a topic rejected the record for its size, returns the config value that would admit it.
     pub fn record_limit(&self) -> Option<RecordLimit> {
         let Error::Broker { what, code, .. } = self else {
             return None;

@@ -1,7 +1,7 @@
-//! Trying again: which pause comes next, when to give up, and which failures pass by themselves.
+//! Retry policies and backoff.
 //!
-//! [`RetryPolicy`] is the one place that says how often and how long; [`Error::is_transient`] is
-//! the one table of what is worth another try.
+//! [`RetryPolicy`] defines how often and for how long to retry; [`Error::is_transient`] defines
+//! which errors are retried.
 
 use crate::config::ClientConfig;
 use crate::error::{Error, Result};
@@ -10,11 +10,11 @@ use std::future::Future;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-/// When to try again after a failure, and when to give up.
+/// When to retry after a failure, and when to stop.
 ///
-/// Pauses follow one of four strategies, are shortened at random by the jitter, so that clients
-/// that failed together do not return together, and end with a number of tries or an amount of
-/// time, whichever comes first. Without either limit it never gives up.
+/// Delays follow one of four strategies. Jitter shortens them at random, so that clients that
+/// failed together do not retry together. Retrying stops at the attempt limit or the time limit,
+/// whichever comes first; without either, it never stops.
 ///
 /// ```
 /// use std::time::Duration;
@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 /// let policy = RetryPolicy::exponential(Duration::from_millis(50), Duration::from_secs(1))
 ///     .with_tries(10)
 ///     .with_time(Duration::from_secs(30));
-/// assert!(policy.pauses().count() == 9, "ten tries have nine pauses between them");
+/// assert!(policy.pauses().count() == 9, "ten attempts have nine delays between them");
 /// ```
 #[derive(Debug, Clone, PartialEq)]
 pub struct RetryPolicy {
@@ -48,7 +48,7 @@ enum Strategy {
     },
 }
 
-/// How much of a pause chance may take away unless told otherwise.
+/// The default fraction by which jitter may shorten a delay.
 const DEFAULT_JITTER: f64 = 0.5;
 
 impl RetryPolicy {
@@ -61,34 +61,34 @@ impl RetryPolicy {
         }
     }
 
-    /// One try and no more.
+    /// Makes a single attempt.
     pub fn never() -> RetryPolicy {
         RetryPolicy::immediate().with_tries(1)
     }
 
-    /// No pause between tries.
+    /// Retries without delay.
     pub fn immediate() -> RetryPolicy {
         RetryPolicy::new(Strategy::Fixed(Duration::ZERO), 0.0)
     }
 
-    /// The same pause each time.
+    /// Retries with a constant delay.
     pub fn fixed(pause: Duration) -> RetryPolicy {
         RetryPolicy::new(Strategy::Fixed(pause), DEFAULT_JITTER)
     }
 
-    /// Pauses of `first`, `first + step`, `first + 2 * step` and so on, at most `max`.
+    /// Retries with delays of `first`, `first + step`, `first + 2 * step` and so on, up to `max`.
     pub fn incremental(first: Duration, step: Duration, max: Duration) -> RetryPolicy {
         RetryPolicy::new(Strategy::Incremental { first, step, max }, DEFAULT_JITTER)
     }
 
-    /// Pauses of `first`, twice that, four times that and so on, at most `max`.
+    /// Retries with delays that start at `first` and double, up to `max`.
     pub fn exponential(first: Duration, max: Duration) -> RetryPolicy {
         let factor = 2.0;
         RetryPolicy::new(Strategy::Exponential { first, factor, max }, DEFAULT_JITTER)
     }
 
-    /// The factor between one pause of an exponential policy and the next; at least 1. Other
-    /// strategies have none.
+    /// Sets the growth factor of an exponential policy, at least 1. Has no effect on other
+    /// strategies.
     #[must_use]
     pub fn with_factor(mut self, by: f64) -> RetryPolicy {
         if let Strategy::Exponential { factor, .. } = &mut self.strategy {
@@ -97,34 +97,35 @@ impl RetryPolicy {
         self
     }
 
-    /// The part of each pause, from 0 to 1, that chance may take away.
+    /// Sets the fraction, from 0 to 1, by which jitter may shorten each delay.
     #[must_use]
     pub fn with_jitter(mut self, part: f64) -> RetryPolicy {
         self.jitter = part.clamp(0.0, 1.0);
         self
     }
 
-    /// At most so many tries, the first included; at least 1.
+    /// Limits the number of attempts, including the first; at least 1.
     #[must_use]
     pub fn with_tries(mut self, tries: u32) -> RetryPolicy {
         self.tries_max = Some(tries.max(1));
         self
     }
 
-    /// No try is begun later than this after the first, and [`RetryPolicy::run`] cuts the last off.
+    /// Limits the total time. No attempt starts later than this after the first, and
+    /// [`RetryPolicy::run`] cancels a running one.
     #[must_use]
     pub fn with_time(mut self, time: Duration) -> RetryPolicy {
         self.time_max = Some(time);
         self
     }
 
-    /// The limit in time, if there is one.
+    /// Returns the time limit, if any.
     pub fn time(&self) -> Option<Duration> {
         self.time_max
     }
 
-    /// The pauses between tries, in order. The iterator ends with the limit in tries; who uses it
-    /// looks after the limit in time.
+    /// Returns the delays between attempts. The iterator ends at the attempt limit; the caller must
+    /// enforce the time limit.
     pub fn pauses(&self) -> Pauses {
         Pauses {
             policy: self.clone(),
@@ -133,11 +134,11 @@ impl RetryPolicy {
         }
     }
 
-    /// Calls `attempt` until it succeeds, fails with what will not pass, or a limit is reached.
+    /// Calls `attempt` until it succeeds, fails with a non-retriable error, or a limit is reached.
     ///
     /// # Errors
-    /// The last error when it is not transient or was the last try's; [`Error::Timeout`] when the
-    /// time is over, also in the middle of a try.
+    /// The last error if it is not transient or no attempts remain; [`Error::Timeout`] when the
+    /// time limit is reached, even during an attempt.
     pub async fn run<T, F: Future<Output = Result<T>>>(
         &self,
         what: &str,
@@ -146,7 +147,7 @@ impl RetryPolicy {
         self.run_if(what, Error::is_transient, attempt).await
     }
 
-    /// [`RetryPolicy::run`] with another opinion on which failures are worth another try.
+    /// Like [`RetryPolicy::run`], with a custom predicate for retriable errors.
     ///
     /// # Errors
     /// As [`RetryPolicy::run`].
@@ -180,7 +181,7 @@ impl RetryPolicy {
             if deadline.is_some_and(|deadline| until > deadline) {
                 return Err(timed_out(what, started, &causes));
             }
-            tracing::debug!("{what}: trying again after {error}");
+            tracing::debug!("{what}: retrying after error: {error}");
             sleep_until(until).await;
         }
     }
@@ -194,7 +195,7 @@ fn timed_out(what: &str, started: Instant, causes: &Causes) -> Error {
     }
 }
 
-/// The pauses of a [`RetryPolicy`], one for each failure.
+/// The delays of a [`RetryPolicy`], one per failure.
 #[derive(Debug, Clone)]
 pub struct Pauses {
     policy: RetryPolicy,
@@ -203,7 +204,7 @@ pub struct Pauses {
 }
 
 impl Pauses {
-    /// Begins anew, as after a success.
+    /// Restarts from the first delay, as after a success.
     pub fn reset(&mut self) {
         self.failures = 0;
     }
@@ -241,7 +242,8 @@ impl Iterator for Pauses {
     }
 }
 
-/// Pauses for what goes on until it is stopped: the limits of the client's policy do not end it.
+/// Backoff for background work that runs until it is stopped. Ignores the limits of the client's
+/// policy.
 #[derive(Debug, Clone)]
 pub(crate) struct Backoff {
     pauses: Pauses,
@@ -263,7 +265,7 @@ impl Backoff {
         }
     }
 
-    /// The pause after a failure, which is told of when it goes on for long.
+    /// Returns the delay after a failure, and notifies the wait hook if failures persist.
     pub(crate) fn after(&mut self, error: &Error) -> Duration {
         self.causes.note(error, &self.waits);
         self.next()
@@ -279,7 +281,7 @@ impl Backoff {
     }
 }
 
-/// One call with its deadline: the loop around an attempt asks it after each failure.
+/// The retry state and deadline of one call, consulted after each failed attempt.
 #[derive(Debug)]
 pub(crate) struct Retry {
     what: &'static str,
@@ -292,7 +294,7 @@ pub(crate) struct Retry {
 }
 
 impl Retry {
-    /// The call has the client's call timeout, or less where the policy says so.
+    /// The deadline is the client's call timeout, or the policy's time limit if that is shorter.
     pub(crate) fn new(what: &'static str, config: &ClientConfig) -> Retry {
         let started = Instant::now();
         let time = config.retry.time_max.unwrap_or(config.call_timeout);
@@ -311,11 +313,11 @@ impl Retry {
         self.deadline
     }
 
-    /// Waits until the next attempt.
+    /// Backs off before the next attempt.
     ///
     /// # Errors
-    /// `error` itself when it is not transient or the tries are used up, [`Error::Timeout`] when
-    /// the deadline comes first.
+    /// `error` itself if it is not transient or no attempts remain; [`Error::Timeout`] if the
+    /// deadline comes first.
     pub(crate) async fn pause(&mut self, error: Error) -> Result<()> {
         let Some(pause) = self.pauses.next() else {
             return Err(error);
@@ -332,7 +334,7 @@ impl Retry {
         if until > self.deadline {
             return Err(timed_out(self.what, self.started, &self.causes));
         }
-        tracing::debug!("{}: trying again after {error}", self.what);
+        tracing::debug!("{}: retrying after error: {error}", self.what);
         sleep_until(until).await;
         Ok(())
     }

@@ -1,8 +1,8 @@
-//! How long a broker believes who a connection is for, and proving it again before that ends
-//! (KIP-368), so that nothing on its way is lost or sent twice.
+//! Tracks a connection's SASL session and reauthenticates before it expires (KIP-368), so that no
+//! in-flight request is lost or sent twice.
 //!
-//! The connection goes on: its other requests wait until the broker has answered, and keep their
-//! order.
+//! The connection stays open. Other requests wait until reauthentication has completed, and keep
+//! their order.
 
 use crate::connection::{Connection, WeakConnection};
 use crate::error::Result;
@@ -12,21 +12,23 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
-/// A broker takes no proof more often than once a second.
+/// A broker allows at most one reauthentication per second.
 const APART_MIN: Duration = Duration::from_millis(1_100);
-/// How much of a session passes before the name is proved again; Kafka's clients take 0.85 to 0.95.
+/// The fraction of the session lifetime after which the client reauthenticates. Kafka's clients use
+/// 0.85 to 0.95.
 const PART_BEFORE_RENEWAL: f64 = 0.85;
-/// The same for sessions that are too short for that: another connection takes over.
+/// For sessions too short to reauthenticate, the fraction after which a new connection takes over.
 const PART_BEFORE_NEXT: f64 = 0.8;
-/// A proof waits for the answers before it, and a member may wait for its whole group.
+/// The timeout for the handshake, which queues behind earlier requests such as a JoinGroup that
+/// waits for the whole group.
 const ANSWERS_BEFORE_MAX: Duration = Duration::from_secs(900);
-/// Before a token is asked for again that could not be had.
+/// The delay before retrying a failed token fetch.
 const TOKEN_PAUSE: Duration = Duration::from_secs(1);
 
-/// The session of one connection.
+/// The SASL session of one connection.
 #[derive(Debug, Default)]
 pub(crate) struct Session {
-    /// Nothing new is to be sent after this; None: there is no end.
+    /// The time after which no new requests are sent; `None` if the session does not expire.
     ends_at: Mutex<Option<Instant>>,
     renewal: Mutex<Option<JoinHandle<()>>>,
 }
@@ -39,7 +41,7 @@ impl Drop for Session {
     }
 }
 
-/// When to prove the name again; None: the session is too short for that.
+/// Returns the delay until reauthentication, or `None` if the session is too short for it.
 fn renewal_after(lifetime: Duration) -> Option<Duration> {
     let pause = lifetime.mul_f64(PART_BEFORE_RENEWAL);
     (pause >= APART_MIN).then_some(pause)
@@ -54,7 +56,7 @@ impl Session {
         *self.ends_at.lock() = time.map(|time| Instant::now() + time);
     }
 
-    /// Notes how long the broker believes the client, and how long there is until the next proof.
+    /// Records the session lifetime and returns the delay until reauthentication.
     fn begin(&self, lifetime: Option<Duration>) -> Option<Duration> {
         let pause = lifetime.and_then(renewal_after);
         let is_short = pause.is_none();
@@ -69,11 +71,11 @@ impl Session {
     }
 }
 
-/// Proves the name on a new connection, and again for as long as it lives. `token` is what
-/// [`Sasl::fetch_token`] gave.
+/// Authenticates a new connection and schedules its reauthentication. `token` comes from
+/// [`Sasl::fetch_token`].
 ///
 /// # Errors
-/// When the broker does not believe it.
+/// Fails if authentication fails.
 pub(crate) async fn begin(
     connection: &Connection,
     sasl: &Sasl,
@@ -98,9 +100,10 @@ async fn renew(connection: WeakConnection, sasl: Sasl, limit: Duration, mut paus
         let address = connection.address();
         let token = match token {
             Ok(token) => token,
-            // The session goes on until its end, and the next connection tells of it.
+            // The session stays usable until it expires; the next connection then reports the
+            // error.
             Err(error) => {
-                tracing::warn!("no token for {address}: {error}");
+                tracing::warn!("cannot get a token to reauthenticate with {address}: {error}");
                 pause = TOKEN_PAUSE;
                 if connection.session().is_over() {
                     return;
@@ -112,8 +115,8 @@ async fn renew(connection: WeakConnection, sasl: Sasl, limit: Duration, mut paus
             Ok(Some(next)) => pause = next,
             Ok(None) => return,
             Err(error) => {
-                tracing::warn!("{address} does not believe the client again: {error}");
-                // What comes next is told why by a new connection.
+                tracing::warn!("reauthentication with {address} failed: {error}");
+                // Later requests open a new connection, which reports the error.
                 connection.session().end_after(Some(Duration::ZERO));
                 return;
             }
@@ -121,7 +124,7 @@ async fn renew(connection: WeakConnection, sasl: Sasl, limit: Duration, mut paus
     }
 }
 
-/// How long there is until the next proof, if there is to be one.
+/// Reauthenticates and returns the delay until the next reauthentication, if any.
 async fn prove_again(
     connection: &Connection,
     sasl: &Sasl,
@@ -151,7 +154,7 @@ mod tests {
         let hour = Duration::from_secs(3_600);
         assert_eq!(session.begin(Some(hour)), Some(hour.mul_f64(0.85)));
         assert!(!session.is_over());
-        // Nobody may prove it more often than once a second.
+        // Reauthentication is limited to once per second.
         assert_eq!(session.begin(Some(Duration::from_secs(1))), None);
         assert_eq!(session.begin(None), None);
         assert!(session.ends_at.lock().is_none());
@@ -159,7 +162,7 @@ mod tests {
         assert!(session.is_over());
     }
 
-    /// A broker takes nothing else between the two requests of a proof.
+    /// A broker accepts no other request between SaslHandshake and SaslAuthenticate.
     #[tokio::test(start_paused = true)]
     async fn other_requests_wait_while_the_name_is_proved_again() {
         let seen = Arc::new(Mutex::new(String::new()));

@@ -1,10 +1,10 @@
-//! Transactions: records of several partitions, and offsets of a group, that become visible
-//! together or not at all.
+//! Transactions: atomic writes to several partitions, together with a group's offsets.
 //!
-//! [`Transactional`] is shared by the producer and its sending task: who it is to the coordinator,
-//! and how far the open transaction has come. In the first version of transactions (TV1) the
-//! coordinator is told of each partition before anything is written to it, and a producer keeps its
-//! epoch; in the second (TV2, KIP-890) writing itself says so, and every end brings a new epoch.
+//! [`Transactional`] is shared by the producer and its sender task, and holds the producer ID, the
+//! epoch and the state of the open transaction. In transaction version 1 (TV1), each partition is
+//! added at the coordinator before it is written to, and the producer keeps its epoch. In version 2
+//! (TV2, KIP-890), a write adds the partition implicitly, and every commit or abort bumps the
+//! epoch.
 
 use super::{Delivery, Inner};
 use crate::batch::ProducerMark;
@@ -35,21 +35,21 @@ use tokio::sync::OwnedMutexGuard;
 use tokio::time::Instant;
 
 const FEATURE: &str = "transaction.version";
-/// Later versions are for brokers among themselves.
+/// Later versions are for inter-broker use.
 const ADD_PARTITIONS_VERSION_MAX: i16 = 3;
-/// The last versions that leave adding partitions and offsets to the client.
+/// The last versions in which the client adds partitions and offsets explicitly (TV1).
 const END_FIRST_MAX: i16 = 4;
 const COMMIT_OFFSETS_FIRST_MAX: i16 = 4;
 
-/// A transactional id and what is known of it.
+/// A transactional ID and its client-side state.
 #[derive(Debug)]
 pub(super) struct Transactional {
     coordinator: Coordinator,
     timeout: Duration,
-    /// Held while a transaction is open: there is one at a time.
+    /// Held while a transaction is open, so that there is only one at a time.
     turn: Arc<tokio::sync::Mutex<()>>,
-    /// Held while the coordinator is told of partitions: a transaction must not be ended meanwhile,
-    /// for what arrives later would open another one.
+    /// Held while partitions are being added. The transaction must not end meanwhile, because a
+    /// late AddPartitionsToTxn request would open a new one.
     adding: tokio::sync::Mutex<()>,
     state: Mutex<State>,
 }
@@ -57,28 +57,30 @@ pub(super) struct Transactional {
 #[derive(Debug)]
 struct State {
     mark: ProducerMark,
-    /// The sending task has not taken `mark` over yet.
+    /// Whether the sender task has yet to adopt `stamp`.
     mark_is_new: bool,
-    /// Transactions of the second version.
+    /// Whether the cluster uses transaction version 2.
     second: bool,
-    /// Counts transactions, so that what comes late is not taken for the next one's.
+    /// Numbers the transactions, so that a late result is not attributed to the next one.
     number: u64,
-    /// Everything that waits is given up.
+    /// Whether queued batches are being discarded for an abort.
     discarding: bool,
-    /// The coordinator may know of the transaction, so it must be ended.
+    /// Whether the coordinator may know of the transaction, which then must be ended.
     begun: bool,
-    /// Partitions the coordinator knows of (TV1).
+    /// The partitions added at the coordinator (TV1).
     added: BTreeSet<TopicPartition>,
-    /// Why the open transaction can only be aborted.
+    /// The failure after which the open transaction can only be aborted.
     failed: Option<String>,
-    /// How the last transaction ended is not known: ask before the next one begins.
+    /// Whether the last transaction's outcome is unknown. If so, the producer reinitializes before
+    /// the next one.
     unsure: bool,
-    /// Why nothing can be done any more.
+    /// The error code with which this producer was fenced.
     fenced: Option<ErrorCode>,
 }
 
 impl Transactional {
-    /// Takes over from any earlier producer with this id, ending what it left open.
+    /// Initializes the transactional ID, which fences any earlier producer and ends its open
+    /// transaction.
     pub(super) async fn begin_anew(
         cluster: Cluster,
         id: &str,
@@ -118,7 +120,7 @@ impl Transactional {
         self.id()
     }
 
-    /// A new producer id or epoch to number batches from 0 under.
+    /// Returns the producer ID and epoch if they have changed. Sequence numbers then restart at 0.
     pub(super) fn take_new_mark(&self) -> Option<ProducerMark> {
         let mut state = self.state.lock();
         std::mem::take(&mut state.mark_is_new).then_some(state.mark)
@@ -128,18 +130,18 @@ impl Transactional {
         self.state.lock().discarding
     }
 
-    /// Notes that something of the transaction is on its way to a broker.
+    /// Records that a request of this transaction has been sent to a broker.
     pub(super) fn note_begun(&self) {
         self.state.lock().begun = true;
     }
 
-    /// The open transaction can only be aborted.
+    /// Marks the open transaction as failed, so that it can only be aborted.
     pub(super) fn fail(&self, error: &Error) {
         let mut state = self.state.lock();
         state.failed.get_or_insert_with(|| error.to_string());
     }
 
-    /// Whether records may go to this partition, or the coordinator has to be told first.
+    /// Whether the partition can be written to without adding it to the transaction first.
     pub(super) fn knows(&self, place: &TopicPartition) -> bool {
         let state = self.state.lock();
         state.second || state.added.contains(place)
@@ -156,13 +158,13 @@ impl Transactional {
         state.mark_is_new = true;
     }
 
-    /// Producer id and epoch as requests carry them.
+    /// Returns the producer ID and epoch in their wire form.
     fn producer(&self) -> (ProducerId, i16) {
         let mark = self.state.lock().mark;
         (ProducerId(mark.id), mark.epoch)
     }
 
-    /// What an error of the coordinator means.
+    /// Converts a coordinator's fencing error to [`Error::Fenced`] and remembers it.
     fn judge(&self, error: Error) -> Error {
         match error.code() {
             Some(code @ (ErrorCode::PRODUCER_FENCED | ErrorCode::INVALID_PRODUCER_EPOCH)) => {
@@ -180,7 +182,8 @@ impl Transactional {
         }
     }
 
-    /// Gets a producer id and epoch; the one that it has, if any, shows that nobody else took over.
+    /// Gets a producer ID and epoch. Sending the current ones, if any, lets the coordinator detect
+    /// that this producer was fenced.
     async fn init(&self) -> Result<()> {
         let (id, epoch) = self.producer();
         let build = |version: i16| {
@@ -196,7 +199,7 @@ impl Transactional {
             request
         };
         let check = |response: &InitProducerIdResponse| {
-            let what = format!("begin as transactional id {:?}", self.coordinator.name());
+            let what = format!("initialize transactional id {:?}", self.coordinator.name());
             Error::check(what, response.error_code, None)
         };
         let asked = self
@@ -212,7 +215,7 @@ impl Transactional {
         let mut retry = self
             .coordinator
             .cluster
-            .retry("ask for the version of transactions");
+            .retry("get the transaction version");
         loop {
             match self.coordinator.connection(Lane::Main, deadline).await {
                 Ok(connection) => {
@@ -225,7 +228,7 @@ impl Transactional {
         }
     }
 
-    /// Waits for the transaction before, then opens one.
+    /// Waits for the previous transaction to end, then begins a new one.
     async fn begin(&self) -> Result<OwnedMutexGuard<()>> {
         let turn = self.turn.clone().lock_owned().await;
         let (fenced, unsure) = {
@@ -262,7 +265,7 @@ impl Transactional {
         self.state.lock().number
     }
 
-    /// Tells the coordinator of partitions of transaction `number` (TV1).
+    /// Adds partitions to transaction `number` at the coordinator (TV1).
     pub(super) async fn add_partitions(
         &self,
         number: u64,
@@ -381,7 +384,8 @@ impl Transactional {
         };
         let check = |response: &EndTxnResponse| {
             let done = !committed && ErrorCode(response.error_code) == ErrorCode::INVALID_TXN_STATE;
-            // There is nothing to abort: it did not come that far, or its time was over.
+            // There is nothing to abort: the transaction never reached the coordinator, or it timed
+            // out.
             let code = if done { 0 } else { response.error_code };
             Error::check(what, code, None)
         };
@@ -391,7 +395,7 @@ impl Transactional {
         if second && response.producer_id.0 >= 0 {
             self.set_mark(response.producer_id, response.producer_epoch);
         } else if !committed {
-            // Batches that were given up have left gaps in the numbers of this epoch.
+            // Discarded batches have left gaps in this epoch's sequence numbers.
             self.init().await?;
         }
         Ok(())
@@ -447,8 +451,9 @@ fn offset_topics(offsets: &BTreeMap<TopicPartition, i64>) -> Vec<TxnOffsetCommit
     topics.collect()
 }
 
-/// Partitions are added together or not at all. What may pass counts first: then all of them are to
-/// be sent again. That one was not attempted only says that another has failed.
+/// Picks the most relevant error. Partitions are added atomically, so a retriable error ranks first
+/// and retries them all. `OPERATION_NOT_ATTEMPTED` ranks last, since it only means that another
+/// partition failed.
 fn check_added(codes: impl Iterator<Item = i16>) -> Result<()> {
     let failed = codes.filter_map(ErrorCode::of);
     let first = failed.min_by_key(|&code| match code {
@@ -469,8 +474,8 @@ fn check_offsets(response: &TxnOffsetCommitResponse) -> Result<()> {
     })
 }
 
-/// An open transaction of a [`Producer`](crate::Producer). Dropping it aborts it: then nothing that
-/// was sent in it is ever seen by consumers that read committed records.
+/// An open transaction of a [`Producer`](crate::Producer). Dropping it aborts it, and
+/// `read_committed` consumers then never see its records.
 ///
 /// ```no_run
 /// # async fn example() -> tidelog_client::Result<()> {
@@ -491,7 +496,7 @@ pub struct Transaction {
     inner: Arc<Inner>,
     transactional: Arc<Transactional>,
     runtime: Handle,
-    /// None once it is ended.
+    /// `None` once the transaction has ended.
     turn: Option<OwnedMutexGuard<()>>,
 }
 
@@ -511,20 +516,20 @@ impl Transaction {
     /// Sends a record in this transaction. [`Transaction::commit`] waits for it.
     ///
     /// # Errors
-    /// As [`Producer::send`](crate::Producer::send); [`Error::TransactionFailed`] after anything of
+    /// As [`Producer::send`](crate::Producer::send); [`Error::TransactionFailed`] after any part of
     /// the transaction has failed.
     pub async fn send(&self, record: Record) -> Result<Delivery> {
         self.transactional.check_open()?;
         self.inner.send(record).await
     }
 
-    /// Makes the offsets of the next records to read part of this transaction: they are committed
-    /// for the group if, and only if, it is. Take them from
-    /// [`Consumer::positions`](crate::Consumer::positions), and switch automatic commits off.
+    /// Adds a group's offsets to this transaction, so that they are committed if and only if the
+    /// transaction commits. Take them from [`Consumer::positions`](crate::Consumer::positions), and
+    /// disable auto-commit.
     ///
     /// # Errors
-    /// [`Error::Rebalanced`] when the group has given a partition to another member. After any
-    /// error the transaction can only be aborted.
+    /// [`Error::Rebalanced`] if the group has assigned a partition to another member. After any
+    /// error, the transaction can only be aborted.
     #[boxed]
     pub async fn send_offsets(
         &self,
@@ -542,13 +547,13 @@ impl Transaction {
         sent
     }
 
-    /// Waits until everything is written, then makes all of it visible at once.
+    /// Waits until all records are written, then commits the transaction.
     ///
     /// # Errors
-    /// [`Error::TransactionFailed`] when anything of it had failed; it is aborted then.
-    /// [`Error::Fenced`] when another producer took over. [`Error::TransactionUncertain`] when the
-    /// coordinator did not answer in time: the transaction is then either committed or aborted as
-    /// a whole, and which of the two is settled before the next one begins.
+    /// [`Error::TransactionFailed`] if any part of the transaction had failed; it is then aborted.
+    /// [`Error::Fenced`] if another producer has taken over the ID. [`Error::TransactionUncertain`]
+    /// if the coordinator did not respond in time; the transaction then either commits or aborts
+    /// atomically before the next one begins.
     #[boxed]
     pub async fn commit(mut self) -> Result<()> {
         let written = self.inner.flush().await;
@@ -568,12 +573,12 @@ impl Transaction {
         committed
     }
 
-    /// Gives up everything sent in this transaction, and waits until that is done.
+    /// Aborts the transaction and waits for the abort to complete.
     ///
     /// # Errors
-    /// [`Error::Fenced`] when another producer took over, which has aborted it; [`Error::Timeout`]
-    /// when the coordinator did not answer: the transaction is then aborted before the next one
-    /// begins, or when its time is over.
+    /// [`Error::Fenced`] if another producer has taken over the ID, which aborted the transaction.
+    /// [`Error::Timeout`] if the coordinator did not respond; the transaction is then aborted
+    /// before the next one begins, or when it times out.
     #[boxed]
     pub async fn abort(mut self) -> Result<()> {
         let turn = self.turn.take();
@@ -585,7 +590,7 @@ impl Transaction {
 
 async fn abort(inner: &Arc<Inner>, transactional: &Transactional) -> Result<()> {
     transactional.state.lock().discarding = true;
-    // What became of the records does not matter any more.
+    // The outcome of the records no longer matters.
     let _ = inner.flush().await;
     let aborted = transactional.abort().await;
     inner.accumulator.wake.notify_one();
@@ -598,10 +603,10 @@ impl Drop for Transaction {
             return;
         };
         let (inner, transactional) = (self.inner.clone(), self.transactional.clone());
-        // The next transaction waits for its turn, so this task is waited for.
+        // The task holds the guard, so the next transaction waits for this abort.
         self.runtime.spawn(async move {
             if let Err(error) = abort(&inner, &transactional).await {
-                tracing::warn!("aborting a transaction: {error}");
+                tracing::warn!("cannot abort a dropped transaction: {error}");
             }
             drop(turn);
         });

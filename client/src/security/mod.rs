@@ -1,7 +1,7 @@
-//! Encrypted connections and who a client says it is.
+//! TLS and SASL authentication.
 //!
-//! `sasl` proves a name to the broker, `scram` is the mechanism that does so without telling the
-//! password, `tls` encrypts, `tokens` gets bearer tokens and renews them.
+//! `sasl` runs the authentication exchange, `scram` implements the SCRAM mechanisms, `tls`
+//! configures encryption, and `tokens` obtains and refreshes OAuth bearer tokens.
 
 mod sasl;
 mod scram;

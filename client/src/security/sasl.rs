@@ -1,4 +1,4 @@
-//! SASL: proving a name to the broker, at the beginning of each connection.
+//! SASL authentication at the start of each connection.
 
 use super::scram::Scram;
 use crate::connection::Connection;
@@ -16,37 +16,38 @@ use std::time::Duration;
 
 type FetchToken = dyn Fn() -> BoxFuture<'static, Result<String>> + Send + Sync;
 
-/// Who the client is, and how it proves that.
+/// The client's SASL mechanism and credentials.
 #[derive(Clone)]
 #[non_exhaustive]
 pub enum Sasl {
-    /// Name and password as they are: only over encrypted connections.
+    /// SASL/PLAIN. Sends the password in clear text, so use it only over TLS.
     Plain {
-        /// The name.
+        /// The user name.
         user: String,
         /// The password.
         password: String,
     },
-    /// Proves that it knows the password without telling it (RFC 5802).
+    /// SCRAM, which proves knowledge of the password without sending it (RFC 5802).
     Scram {
-        /// The hash the broker has the password in.
+        /// The hash function of the credential stored on the broker.
         hash: ScramHash,
-        /// The name.
+        /// The user name.
         user: String,
-        /// The password. Not normalised: letters beyond ASCII must be as the broker has them.
+        /// The password. It is not normalized, so non-ASCII characters must match the stored
+        /// password exactly.
         password: String,
     },
-    /// A delegation token of the cluster (KIP-48), proved like a password.
+    /// A delegation token (KIP-48), authenticated with SCRAM.
     #[non_exhaustive]
     DelegationToken {
-        /// The hash to prove it with.
+        /// The SCRAM hash function.
         hash: ScramHash,
-        /// The token's id.
+        /// The token ID.
         id: String,
-        /// Its secret in base64, which is the password.
+        /// The token's HMAC in base64, which serves as the password.
         password: String,
     },
-    /// A bearer token (RFC 7628), asked for at each new connection: only over encrypted ones.
+    /// An OAuth bearer token (RFC 7628), requested for each new connection. Use it only over TLS.
     OAuthBearer {
         /// Gets a token.
         token: Arc<FetchToken>,
@@ -80,7 +81,7 @@ impl Sasl {
         }
     }
 
-    /// [`Sasl::DelegationToken`], of its id and its secret.
+    /// Creates a [`Sasl::DelegationToken`] from a token's ID and HMAC.
     pub fn delegation_token(hash: ScramHash, id: impl Into<String>, hmac: &[u8]) -> Sasl {
         Sasl::DelegationToken {
             hash,
@@ -99,7 +100,8 @@ impl Sasl {
         }
     }
 
-    /// What is to be had before a broker is asked to listen: a bearer token, if this is by one.
+    /// Gets the bearer token, if the mechanism uses one. Called before the exchange with the broker
+    /// starts.
     pub(crate) async fn fetch_token(&self) -> Result<Option<String>> {
         match self {
             Sasl::OAuthBearer { token } => token().await.map(Some),
@@ -119,7 +121,7 @@ impl Sasl {
     }
 }
 
-/// Without what must stay secret.
+/// Omits secrets.
 impl fmt::Debug for Sasl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.mechanism())?;
@@ -131,8 +133,9 @@ impl fmt::Debug for Sasl {
     }
 }
 
-/// Proves the name; returns how long that holds, if the broker limits it. `token` is what
-/// [`Sasl::fetch_token`] gave; the limits are for the first answer and each of the others.
+/// Authenticates and returns the session lifetime, if the broker limits it. `token` comes from
+/// [`Sasl::fetch_token`]. The timeouts apply to the first response and to each later one,
+/// respectively.
 pub(crate) async fn authenticate(
     connection: &Connection,
     sasl: &Sasl,
@@ -159,7 +162,8 @@ pub(crate) async fn authenticate(
             let first = format!("n,,\u{1}auth=Bearer {token}\u{1}\u{1}");
             match talk.say(first).await? {
                 (answer, lifetime) if answer.is_empty() => Ok(lifetime),
-                // The reason; the broker waits for this sign before it refuses.
+                // A non-empty response is the error. The broker waits for this acknowledgement
+                // before failing the exchange.
                 (reason, _) => match talk.say("\u{1}".to_owned()).await {
                     Err(error) => Err(error),
                     Ok(_) => Err(talk.refused(String::from_utf8_lossy(&reason).into_owned())),
@@ -199,7 +203,7 @@ impl Talk<'_> {
         Err(self.refused(reason))
     }
 
-    /// One message and its answer.
+    /// Sends one SaslAuthenticate message and returns the response and the session lifetime.
     async fn say(&self, message: String) -> Result<(Bytes, Option<Duration>)> {
         let request = SaslAuthenticateRequest::default().with_auth_bytes(message.into());
         let version = self
@@ -208,7 +212,7 @@ impl Talk<'_> {
         let response = self.connection.send(version, &request, self.limit).await?;
         if response.error_code != 0 {
             let reason = response.error_message.map(|message| message.to_string());
-            return Err(self.refused(reason.unwrap_or_else(|| "refused".to_owned())));
+            return Err(self.refused(reason.unwrap_or_else(|| "authentication failed".to_owned())));
         }
         let lifetime = u64::try_from(response.session_lifetime_ms).unwrap_or(0);
         let lifetime = (lifetime > 0).then(|| Duration::from_millis(lifetime));
@@ -227,7 +231,9 @@ impl Talk<'_> {
         let (answer, _) = self.say(first).await?;
         let text = |bytes: Bytes| {
             let text = String::from_utf8(bytes.into());
-            text.map_err(|_| self.refused("the broker's message is no text".to_owned()))
+            text.map_err(|_| {
+                self.refused("the broker's SCRAM message is not valid UTF-8".to_owned())
+            })
         };
         let server_first = text(answer)?;
         let proving = tokio::task::spawn_blocking(move || scram.prove(&server_first));

@@ -1,5 +1,5 @@
-//! SCRAM (RFC 5802, and RFC 7677 for SHA-256): both sides prove that they know the password, or
-//! what was derived from it, without sending it.
+//! SCRAM (RFC 5802; RFC 7677 for SHA-256). Both sides prove that they know the password, or keys
+//! derived from it, without sending it.
 
 use super::sasl::ScramHash;
 use base64::Engine;
@@ -7,12 +7,12 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use hmac::{Hmac, Mac};
 use sha2::{Digest, Sha256, Sha512};
 
-/// A broker that asks for less work than this is not trusted with the proof (RFC 7677).
+/// The client sends no proof to a broker that requests fewer iterations (RFC 7677).
 const ITERATIONS_MIN: u32 = 4096;
-/// One that asks for more keeps the client busy for seconds.
+/// More iterations would keep the client busy for seconds.
 const ITERATIONS_MAX: u32 = 1 << 20;
 
-/// A conversation, after its first message.
+/// The exchange state after the client-first message.
 #[derive(Debug)]
 pub(super) struct Scram {
     hash: ScramHash,
@@ -21,14 +21,15 @@ pub(super) struct Scram {
     nonce: String,
 }
 
-/// After its second message.
+/// The exchange state after the client-final message.
 #[derive(Debug)]
 pub(super) struct Proven {
     signature: Vec<u8>,
 }
 
 impl Scram {
-    /// The conversation and its first message. `extensions` is empty or begins with a comma.
+    /// Starts an exchange and returns the client-first message. `extensions` is empty or starts
+    /// with a comma.
     pub(super) fn begin(
         hash: ScramHash,
         user: &str,
@@ -48,27 +49,29 @@ impl Scram {
         (scram, first)
     }
 
-    /// The second message, as an answer to the broker's first. Takes milliseconds of work.
+    /// Computes the client-final message from the server-first message. Takes milliseconds of CPU
+    /// time.
     ///
     /// # Errors
-    /// What is wrong with the broker's message.
+    /// Describes what is wrong with the broker's message.
     pub(super) fn prove(self, server_first: &str) -> Result<(Proven, String), String> {
         let field = |name: char| {
             let mut fields = server_first.split(',');
             let found = fields.find_map(|f| f.strip_prefix(name)?.strip_prefix('='));
-            found.ok_or_else(|| format!("the broker's message has no {name}"))
+            found.ok_or_else(|| format!("the broker's SCRAM message has no attribute {name}"))
         };
         let nonce = field('r')?;
         if !nonce.starts_with(&self.nonce) || nonce.len() == self.nonce.len() {
-            return Err("the broker's nonce does not go on from ours".to_owned());
+            return Err("the broker's nonce does not extend the client's nonce".to_owned());
         }
         let salt = BASE64.decode(field('s')?).map_err(|e| e.to_string())?;
         let iterations: u32 = field('i')?
             .parse()
-            .map_err(|_| "the iterations are no number")?;
+            .map_err(|_| "the iteration count is not a number")?;
         if !(ITERATIONS_MIN..=ITERATIONS_MAX).contains(&iterations) {
             return Err(format!(
-                "{iterations} iterations; between {ITERATIONS_MIN} and {ITERATIONS_MAX} are taken"
+                "the broker requested {iterations} iterations; expected between \
+                 {ITERATIONS_MIN} and {ITERATIONS_MAX}"
             ));
         }
         let without_proof = format!("c=biws,r={nonce}");
@@ -84,10 +87,10 @@ impl Scram {
 }
 
 impl Proven {
-    /// Whether the broker has shown that it knows the password too.
+    /// Verifies the server signature, which proves that the broker has the credential.
     ///
     /// # Errors
-    /// What is wrong with its message.
+    /// Describes what is wrong with the broker's message.
     pub(super) fn check(&self, server_final: &str) -> Result<(), String> {
         if let Some(error) = server_final.strip_prefix("e=") {
             return Err(error.to_owned());
@@ -96,12 +99,12 @@ impl Proven {
         let signature = signature.split(',').next().unwrap_or_default();
         match BASE64.decode(signature) {
             Ok(signature) if signature == self.signature => Ok(()),
-            _ => Err("the broker does not know the password".to_owned()),
+            _ => Err("invalid server signature: the broker does not know the password".to_owned()),
         }
     }
 }
 
-/// What a password is salted to: all that a broker needs to know of it. Takes milliseconds of work.
+/// Derives the salted password, which is all that a broker needs. Takes milliseconds of CPU time.
 pub(crate) fn salt(hash: ScramHash, password: &[u8], salt: &[u8], iterations: u32) -> Vec<u8> {
     match hash {
         ScramHash::Sha256 => {
@@ -160,7 +163,7 @@ mod tests {
         )
     }
 
-    /// The example of RFC 7677.
+    /// The example from RFC 7677.
     #[test]
     fn the_conversation_is_that_of_the_standard() {
         let (scram, first) = begin();

@@ -1,4 +1,5 @@
-//! TLS with rustls: the broker shows a certificate for its host name, signed by a known authority.
+//! TLS with rustls. The broker must present a certificate for its host name, signed by a trusted
+//! CA.
 
 use crate::error::{Error, Result};
 use std::fmt;
@@ -12,7 +13,7 @@ use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 
-/// Whom to trust, and optionally a certificate to show to brokers.
+/// The trusted CAs and an optional client certificate.
 #[derive(Clone)]
 pub struct TlsConfig {
     config: Arc<ClientConfig>,
@@ -27,8 +28,8 @@ impl fmt::Debug for TlsConfig {
 fn bad(reason: impl fmt::Display) -> Error {
     let mut reason = reason.to_string();
     if reason.contains("UnsupportedCertVersion") {
-        reason = "a certificate is in version 1 of X.509: make it anew with an extension, such as \
-                  extendedKeyUsage=clientAuth"
+        reason = "X.509 version 1 certificates are not supported: reissue the certificate with an \
+             extension, such as extendedKeyUsage=clientAuth"
             .to_owned();
     }
     Error::Config {
@@ -42,7 +43,7 @@ fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>> {
     let read: std::result::Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
     let read = read.map_err(|e| bad(format!("cannot read a certificate: {e}")))?;
     if read.is_empty() {
-        return Err(bad("the PEM text has no certificate in it"));
+        return Err(bad("the PEM text contains no certificate"));
     }
     Ok(read)
 }
@@ -55,14 +56,14 @@ fn roots(pem: &[u8]) -> Result<TrustStore> {
     Ok(roots)
 }
 
-/// Has the authorities that the system trusts; `SSL_CERT_FILE` and `SSL_CERT_DIR` stand for others.
+/// Loads the system's trusted CAs. `SSL_CERT_FILE` and `SSL_CERT_DIR` override them.
 fn roots_of_system() -> Result<TrustStore> {
     let found = rustls_native_certs::load_native_certs();
     let roots = TrustStore::of_parsable(found.certs);
     if roots.is_empty() {
         return Err(bad(
-            "the system has no certificates of authorities; install its ca-certificates, or name a \
-             file with the one that signs for the brokers",
+            "the system has no CA certificates; install the ca-certificates package, or \
+             specify a file with the CA that signs the brokers' certificates",
         ));
     }
     Ok(roots)
@@ -72,13 +73,13 @@ fn read_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>> {
     let pem = &*tidelog_text::normalize_pem(pem);
     if String::from_utf8_lossy(pem).contains("ENCRYPTED") {
         return Err(bad(
-            "the key has a password; `openssl pkey -in KEY -out PLAIN` writes it without",
+            "the key is encrypted; decrypt it with `openssl pkey -in KEY -out PLAIN`",
         ));
     }
     PrivateKeyDer::from_pem_slice(pem).map_err(|e| bad(format!("cannot read the key: {e}")))
 }
 
-/// What a [`TlsConfig`] is made of; [`TlsConfig::builder`] begins one.
+/// Builds a [`TlsConfig`]. Created by [`TlsConfig::builder`].
 #[derive(Clone, Default)]
 pub struct TlsBuilder {
     authorities: Option<Vec<u8>>,
@@ -86,7 +87,7 @@ pub struct TlsBuilder {
     any_host: bool,
 }
 
-/// Without the key.
+/// Omits the key.
 impl fmt::Debug for TlsBuilder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("TlsBuilder")
@@ -94,15 +95,15 @@ impl fmt::Debug for TlsBuilder {
 }
 
 impl TlsBuilder {
-    /// Trusts brokers with certificates signed by one of these authorities, given as PEM text, and
-    /// not those that the system trusts.
+    /// Trusts these CA certificates, given as PEM text, instead of the system's.
     #[must_use]
     pub fn authorities(mut self, pem: impl Into<Vec<u8>>) -> TlsBuilder {
         self.authorities = Some(pem.into());
         self
     }
 
-    /// Shows this certificate chain to brokers that ask for one; both are PEM text.
+    /// Sets the client certificate chain and its key, both as PEM text, for brokers that request
+    /// one.
     #[must_use]
     pub fn identity(
         mut self,
@@ -113,16 +114,18 @@ impl TlsBuilder {
         self
     }
 
-    /// Takes a broker's certificate whatever host it is for, as long as a trusted authority has
-    /// signed it. Whoever else has one of that authority can then pose as the broker.
+    /// Disables host name verification and accepts any certificate signed by a trusted CA. Any
+    /// holder of a certificate from that CA can then impersonate the broker.
     #[must_use]
     pub fn any_host(mut self) -> TlsBuilder {
         self.any_host = true;
         self
     }
 
+    /// Builds the configuration.
+    ///
     /// # Errors
-    /// [`Error::Config`] when certificates or key cannot be used, or nobody is trusted.
+    /// [`Error::Config`] if a certificate or the key is unusable, or no CA is trusted.
     pub fn build(self) -> Result<TlsConfig> {
         let roots = match &self.authorities {
             Some(pem) => roots(pem)?,
@@ -153,23 +156,23 @@ impl TlsBuilder {
 }
 
 impl TlsConfig {
-    /// Begins one that trusts whom the system trusts, and shows no certificate.
+    /// Returns a builder that trusts the system's CAs and has no client certificate.
     pub fn builder() -> TlsBuilder {
         TlsBuilder::default()
     }
 
-    /// Trusts brokers with certificates signed by one of these authorities, given as PEM text.
+    /// Trusts brokers whose certificates are signed by one of these CAs, given as PEM text.
     ///
     /// # Errors
-    /// [`Error::Config`] when there is no usable certificate in it.
+    /// [`Error::Config`] if the text contains no usable certificate.
     pub fn trusting(authorities_pem: &[u8]) -> Result<TlsConfig> {
         TlsConfig::builder().authorities(authorities_pem).build()
     }
 
-    /// As [`TlsConfig::trusting`], and shows this certificate chain to brokers that ask for one.
+    /// Like [`TlsConfig::trusting`], with a client certificate chain for brokers that request one.
     ///
     /// # Errors
-    /// [`Error::Config`] when certificates or key cannot be used.
+    /// [`Error::Config`] if a certificate or the key is unusable.
     pub fn with_identity(
         authorities_pem: &[u8],
         chain_pem: &[u8],
@@ -179,7 +182,7 @@ impl TlsConfig {
         builder.identity(chain_pem, key_pem).build()
     }
 
-    /// Encrypts a connection to `address` (`host:port`).
+    /// Performs the TLS handshake on a connection to `address` (`host:port`).
     pub(crate) async fn connect<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
         address: &str,

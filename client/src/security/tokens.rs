@@ -1,4 +1,4 @@
-//! Where bearer tokens come from, and when to get another.
+//! Obtains, caches and refreshes OAuth bearer tokens.
 
 use super::Sasl;
 use crate::error::{Error, Result};
@@ -15,45 +15,46 @@ use tokio::process::Command;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
-/// For a command or an identity provider.
+/// The timeout for a token command or an identity provider.
 const TIME_MAX: Duration = Duration::from_secs(20);
-/// Of an identity provider's answer.
+/// The maximum size of an identity provider's response.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
-/// A connection logs in again after 0.85 of its session: by then there is to be another token.
+/// The fraction of its lifetime for which a token is cached. Connections reauthenticate after 0.85
+/// of their session, and need a new token by then.
 const PART_USED: f64 = 0.8;
-/// So long nobody asks again where there was none: each of a client's connections wants one, and a
-/// source that hangs would hold up one after the other.
+/// How long a failure is cached. Every connection needs a token, and a hung source would otherwise
+/// block each of them in turn.
 const FAILURE_KEPT: Duration = Duration::from_secs(1);
 
-/// Where bearer tokens come from. All connections of a client share one for as long as it is good.
+/// A source of bearer tokens. All connections of a client share one token while it is valid.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum TokenSource {
-    /// A file that has one, and that somebody keeps fresh.
+    /// A file that contains a token and is refreshed externally.
     File(PathBuf),
-    /// A command for `sh` that prints one.
+    /// An `sh` command that prints a token.
     Command(String),
-    /// An identity provider.
+    /// An identity provider, using the client credentials grant.
     ClientCredentials(ClientCredentials),
 }
 
-/// What a client shows to an identity provider for a token (RFC 6749, section 4.4).
+/// The parameters of the OAuth client credentials grant (RFC 6749, section 4.4).
 #[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ClientCredentials {
-    /// Where tokens are given out: `https://…/token`.
+    /// The token endpoint, such as `https://…/token`.
     pub url: String,
-    /// The client's id there.
+    /// The OAuth client ID.
     pub client: String,
-    /// Its secret.
+    /// The client secret.
     pub secret: String,
-    /// What the token is to be good for, with blanks between; None: whatever the provider says.
+    /// The requested scopes, separated by spaces. `None` uses the provider's default.
     pub scope: Option<String>,
-    /// Who may sign for the provider, in a PEM file; None: whom the system trusts.
+    /// A PEM file with the CAs to trust for the provider. `None` uses the system's.
     pub authorities: Option<PathBuf>,
 }
 
-/// Without the secret.
+/// Omits the secret.
 impl fmt::Debug for ClientCredentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ClientCredentials")
@@ -64,7 +65,7 @@ impl fmt::Debug for ClientCredentials {
 }
 
 impl ClientCredentials {
-    /// Without a scope, and with an identity provider that the system trusts.
+    /// Creates credentials without a scope that trust the system's CAs.
     pub fn new(
         url: impl Into<String>,
         client: impl Into<String>,
@@ -80,17 +81,18 @@ impl ClientCredentials {
     }
 }
 
-/// A token, and for how long from now.
+/// A token and its remaining lifetime.
 struct Token {
     text: String,
     lifetime: Option<Duration>,
 }
 
-/// What a source has given last, and until when that counts.
+/// The source's last result and when it expires.
 type Kept = Option<(Result<String>, Instant)>;
 
 impl Sasl {
-    /// [`Sasl::OAuthBearer`] with tokens from there. Each is used until it is about to end.
+    /// Creates a [`Sasl::OAuthBearer`] that gets tokens from `source` and reuses each until shortly
+    /// before it expires.
     pub fn tokens(source: TokenSource) -> Sasl {
         let (source, kept) = (Arc::new(source), Arc::new(Mutex::new(None)));
         Sasl::oauth_bearer(move || {
@@ -102,7 +104,7 @@ impl Sasl {
 
 impl TokenSource {
     async fn token(&self, kept: &Mutex<Kept>) -> Result<String> {
-        // Who comes while one is asked for gets the same.
+        // Callers that arrive during a fetch wait for it and share its result.
         let mut kept = kept.lock().await;
         if let Some((token, until)) = &*kept
             && *until > Instant::now()
@@ -132,15 +134,16 @@ impl TokenSource {
             TokenSource::Command(line) => run(line).await,
             TokenSource::ClientCredentials(client) => client.ask().await?,
         };
-        // That there is none just now may pass, and is no reason to give up what is to be sent.
+        // Report a retriable error: a missing token may be temporary, and must not fail pending
+        // sends.
         got.map_err(|reason| Error::Connection {
-            address: "the source of tokens".into(),
+            address: "the token source".into(),
             reason: format!("no bearer token: {reason}"),
         })
     }
 }
 
-/// The token in a file, or in a command's output.
+/// Extracts the token from a file's contents or a command's output.
 fn found_in(bytes: &[u8], place: &dyn fmt::Display) -> Result<Token, String> {
     let text = tidelog_text::decode(bytes).map_err(|e| format!("{place}: {e}"))?;
     found(&text, place)
@@ -148,9 +151,11 @@ fn found_in(bytes: &[u8], place: &dyn fmt::Display) -> Result<Token, String> {
 
 fn found(text: &str, place: &dyn fmt::Display) -> Result<Token, String> {
     let text = text.trim();
-    // More than one word would end the message that carries it.
+    // Whitespace or control characters would break the SASL message that carries the token.
     if text.is_empty() || text.contains(|c: char| c.is_whitespace() || c.is_control()) {
-        return Err(format!("{place} gives no token, which is one word"));
+        return Err(format!(
+            "{place} provides no valid token; expected a single word"
+        ));
     }
     Ok(Token {
         text: text.to_owned(),
@@ -176,7 +181,8 @@ async fn run(line: &str) -> Result<Token, String> {
     found_in(&output.stdout, &format!("`{line}`"))
 }
 
-/// How long a token (RFC 7519) is good, if it says so. Whether it is right is up to the broker.
+/// Returns the remaining lifetime of a JWT (RFC 7519) from its `exp` claim. The broker, not the
+/// client, validates the token.
 fn left(token: &str) -> Option<Duration> {
     let claims = token.split('.').nth(1)?;
     let claims = URL_SAFE_NO_PAD.decode(claims.trim_end_matches('=')).ok()?;
@@ -186,7 +192,7 @@ fn left(token: &str) -> Option<Duration> {
     Some(ends.saturating_sub(now))
 }
 
-/// As forms have it (`application/x-www-form-urlencoded`).
+/// Encodes text as `application/x-www-form-urlencoded`.
 fn encode(text: &str) -> String {
     let mut encoded = String::new();
     for byte in text.bytes() {
@@ -202,8 +208,11 @@ fn encode(text: &str) -> String {
 }
 
 impl ClientCredentials {
+    /// Requests a token.
+    ///
     /// # Errors
-    /// The outer one when the provider does not know the client, which does not pass.
+    /// The outer result fails if the provider rejects the client's credentials, which is not
+    /// retriable.
     async fn ask(&self) -> Result<Result<Token, String>> {
         let who = format!("{}:{}", encode(&self.client), encode(&self.secret));
         let who = format!("Basic {}", BASE64.encode(who));
@@ -228,7 +237,7 @@ impl ClientCredentials {
             Ok(answer) => answer,
             Err(error) => return Ok(Err(error.to_string())),
         };
-        // What a refusal says stands in its document (RFC 6749, section 5.2).
+        // An error response carries its reason in the JSON body (RFC 6749, section 5.2).
         let said: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
         let field = |name: &str| said.get(name).and_then(Value::as_str);
         if let Some(error) = field("error") {
@@ -297,7 +306,7 @@ mod tests {
         let file = folder.display();
         let good = signed("{\"exp\":99999999999}");
         let ended = signed("{\"exp\":1}");
-        // No clock gets that far.
+        // This expiry time overflows the clock.
         let endless = signed("{\"exp\":1.5e19}");
         for (printed, runs) in [(good, 1), (ended, 3), (endless, 3)] {
             let line = format!("echo x >> {file}; echo {printed}");
@@ -315,7 +324,7 @@ mod tests {
         assert_eq!(
             std::fs::read_to_string(&folder).unwrap(),
             "x\n",
-            "one for both"
+            "both callers share one run"
         );
         std::fs::remove_file(&folder).unwrap();
         let told = told.unwrap_err();
@@ -356,7 +365,7 @@ mod tests {
         assert!(!format!("{source:?}").contains("s:1"));
         let sasl = Sasl::tokens(source.clone());
         assert_eq!(token(&sasl).await.unwrap(), "abc");
-        // The same is good for an hour.
+        // The cached token is valid for an hour.
         assert_eq!(token(&sasl).await.unwrap(), "abc");
         let refused = token(&Sasl::tokens(source)).await.unwrap_err();
         let told = refused.to_string();

@@ -1,22 +1,22 @@
-//! How many records to fetch ahead: many while they are dealt with quickly, else none, as the locks
-//! of those that wait run already, and other members could have them.
+//! Adapts the number of prefetched records: many while they are processed quickly, otherwise none.
+//! The locks of prefetched records are already running, and other members could be processing them.
 
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Records that were used up within this time were too few.
+/// If the records are consumed within this time, the prefetch size grows.
 const QUICK: Duration = Duration::from_millis(200);
-/// Records that wait for longer than this were too many.
+/// If records wait for longer than this, the prefetch size shrinks.
 const SLOW: Duration = Duration::from_millis(500);
-/// Fewer are not worth being fetched before anyone asks.
+/// Below this size, records are fetched only on demand.
 const AHEAD_MIN: usize = 8;
 
 #[derive(Debug)]
 pub(super) struct Appetite {
-    /// Records to have at once.
+    /// The target number of buffered records.
     size: usize,
     max: usize,
-    /// When the last ones came, until that was judged.
+    /// When the last records arrived; cleared once the size has been adjusted for them.
     came: Option<Instant>,
 }
 
@@ -33,7 +33,8 @@ impl Appetite {
         self.came = Some(now);
     }
 
-    /// How many records to ask for: `asking` are waited for, `ready` lie here.
+    /// Returns how many records to fetch, given that callers are waiting for `demand` records and
+    /// `ready` are buffered.
     pub(super) fn wants(&mut self, asking: usize, ready: usize, now: Instant) -> usize {
         let age = self.came.map(|came| now.saturating_duration_since(came));
         if ready == 0 && asking > 0 && age.is_some_and(|age| age < QUICK) {
@@ -51,7 +52,7 @@ impl Appetite {
         if ready > goal / 2 { 0 } else { goal - ready }
     }
 
-    /// Batches may as well come whole.
+    /// Whether the prefetch size is at its maximum, so that whole batches are acceptable.
     pub(super) fn is_full(&self) -> bool {
         self.size == self.max
     }

@@ -1,34 +1,34 @@
-//! How records are taken from a share group.
+//! Share consumer settings.
 
 use crate::error::{Error, Result};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How to be a member of a share group. What holds for the group, such as how long a lock lasts and
-/// how often a record is tried, is set at the cluster (`share.*`).
+/// Share consumer settings. Group-wide settings, such as the lock duration and the delivery limit,
+/// are configured on the cluster (`share.*`).
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct ShareConfig {
-    /// The group's name.
+    /// The group ID.
     pub group_id: String,
     /// How long a broker may wait for the first record.
     pub wait_max: Duration,
-    /// Records fetched ahead, at most; a batch that was written as one may bring more. It is only
-    /// so many while they are dealt with quickly: a slow consumer fetches what it is asked for.
+    /// The maximum number of prefetched records, which a single large batch may exceed. Only fast
+    /// consumers reach it; a slow consumer fetches on demand.
     pub records_max: usize,
-    /// Never more records than were asked for: brokers cut batches for it. Apache Kafka can since
-    /// 4.2.
+    /// Makes brokers split batches so that they never return more records than requested. Apache
+    /// Kafka supports this since 4.2.
     pub strict: bool,
-    /// Of one answer; exceeded only by a single larger batch.
+    /// The maximum size of a fetch response. Only a single larger batch can exceed it.
     pub bytes_max: usize,
-    /// A batch that becomes larger than this when decompressed is refused.
+    /// A batch that decompresses to more than this is rejected.
     pub decompressed_batch_bytes_max: usize,
     pub(super) hook: ErrorHook,
 }
 
 impl ShareConfig {
-    /// A member of `group_id`.
+    /// Creates the default settings for a member of `group_id`.
     pub fn new(group_id: impl Into<String>) -> ShareConfig {
         ShareConfig {
             group_id: group_id.into(),
@@ -62,9 +62,9 @@ impl ShareConfig {
         self
     }
 
-    /// Tells `hook` of acknowledgements that failed and that nobody awaits, and of what a
-    /// [`Worker`](crate::Worker) goes on after. It must not block. Without it they are in the log
-    /// (`tracing`).
+    /// Sets a hook for failed acknowledgements that no caller awaits, and for errors after which a
+    /// [`Worker`](crate::Worker) continues. The hook must not block. By default these errors are
+    /// logged through `tracing`.
     #[must_use]
     pub fn with_error_hook(mut self, hook: impl Fn(&Error) + Send + Sync + 'static) -> ShareConfig {
         self.hook = ErrorHook(Arc::new(hook));
@@ -89,7 +89,7 @@ impl ShareConfig {
     }
 }
 
-/// Hears what went wrong where nobody awaits it.
+/// Receives errors that no caller awaits.
 #[derive(Clone)]
 pub(super) struct ErrorHook(Arc<dyn Fn(&Error) + Send + Sync>);
 

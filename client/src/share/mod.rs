@@ -1,11 +1,11 @@
-//! Share groups (KIP-932): a topic as a queue, each record handed to one member until that says what
-//! has become of it.
+//! Share groups (KIP-932): a topic consumed as a queue, in which one member holds each record until
+//! it acknowledges it.
 //!
-//! `job` is a record in hand, `worker` the loop around handlers, `engine` the task behind both. It
-//! decides by plain data: `ledger` has what was taken, `words` what was said of it, `session` the
-//! row of requests to one leader, `appetite` how much to fetch. `member` keeps the membership,
-//! `exchange` is one request with its answer, `records` reads it, `ready` is where jobs wait for who
-//! asks.
+//! `job` is an acquired record, `worker` runs handlers, and `engine` is the background task behind
+//! both. The engine decides on plain data: `in_flight` tracks acquired records, `acks` their
+//! acknowledgements, `session` the share session with one leader, and `prefetch` how much to fetch.
+//! `member` maintains the membership, `request` sends one request, `records` decodes the response,
+//! and `ready` queues jobs for callers.
 
 mod appetite;
 mod config;
@@ -36,17 +36,19 @@ use ready::Ready;
 use std::sync::Arc;
 use tokio::task::JoinHandle;
 
-/// Takes records of a share group: each is one member's until that says that it is done, or its
-/// lock ends. Any number of members share a partition, in no order.
+/// Consumes records as a member of a share group. A member holds each record until it acknowledges
+/// it or the acquisition lock expires. Any number of members can share a partition, without
+/// ordering guarantees.
 ///
-/// Any number of tasks may wait for jobs of one consumer. [`Worker`] does all of it for a handler.
+/// Any number of tasks may wait for jobs from one consumer. [`Worker`] runs the whole loop for a
+/// handler.
 ///
 /// ```no_run
 /// # async fn example() -> tidelog_client::Result<()> {
 /// use tidelog_client::{ClientConfig, ShareConfig, ShareConsumer};
 ///
 /// let cluster = ClientConfig::new("localhost:9092");
-/// let consumer = ShareConsumer::new(cluster, ShareConfig::new("mailers"), ["letters"]).await?;
+/// let consumer = ShareConsumer::new(cluster, ShareConfig::new("mailers"), ["emails"]).await?;
 /// loop {
 ///     let job = consumer.next().await?;
 ///     match send(&job).await {
@@ -59,8 +61,8 @@ use tokio::task::JoinHandle;
 /// # async fn send(_: &tidelog_client::ConsumerRecord) -> Result<(), String> { Ok(()) }
 /// ```
 ///
-/// [`ShareConsumer::close`] gives back what is in hand and leaves the group. When the consumer is
-/// dropped, that happens in the background, if the runtime goes on.
+/// [`ShareConsumer::close`] releases the acquired records and leaves the group. Dropping the
+/// consumer does the same in the background, provided that the runtime keeps running.
 #[derive(Debug)]
 pub struct ShareConsumer {
     ready: Arc<Ready>,
@@ -69,15 +71,15 @@ pub struct ShareConsumer {
 }
 
 impl ShareConsumer {
-    /// Becomes a member of the group that takes records of these topics. Those that do not exist
-    /// yet are read once they do.
+    /// Joins the share group with a subscription to these topics. Topics that do not exist yet are
+    /// read once they are created.
     ///
-    /// Where a new group begins in a topic is the group's setting `share.auto.offset.reset`: after
-    /// the last record unless set to `earliest`.
+    /// The group config `share.auto.offset.reset` determines where a new group starts: at the end
+    /// of the topic, unless it is set to `earliest`.
     ///
     /// # Errors
-    /// [`Error::NoBroker`] when no bootstrap address answers, [`Error::Config`] for settings that
-    /// cannot work, or without a topic.
+    /// [`Error::NoBroker`] if no bootstrap server responds; [`Error::Config`] if the configuration
+    /// is invalid or `topics` is empty.
     pub async fn new<T: Into<String>>(
         client: ClientConfig,
         config: ShareConfig,
@@ -88,7 +90,7 @@ impl ShareConsumer {
         if topics.is_empty() {
             return Err(Error::Config {
                 setting: "topics",
-                reason: "names none".to_owned(),
+                reason: "must not be empty".to_owned(),
             });
         }
         let cluster = Cluster::connect(client).await?;
@@ -102,29 +104,30 @@ impl ShareConsumer {
         })
     }
 
-    /// Waits for the next record. Goes on through leader changes and lost connections; dropping the
-    /// future loses nothing.
+    /// Waits for the next record. Continues across leader changes and lost connections. This method
+    /// is cancel safe.
     ///
     /// # Errors
-    /// [`Error::Timeout`] when no broker could be reached for the call timeout,
-    /// [`Error::DamagedBatch`] for records that cannot be read, which are given back, and what does
-    /// not pass by itself. Calling again goes on where this ended, but after [`ShareConsumer::close`].
+    /// [`Error::Timeout`] if no broker was reachable for the call timeout; [`Error::DamagedBatch`]
+    /// for undecodable records, which are released; and any non-retriable error. The next call
+    /// resumes where this one stopped, except after [`ShareConsumer::close`].
     pub async fn next(&self) -> Result<Job> {
         self.ready.next(1).await
     }
 
-    /// As [`ShareConsumer::next`], for who could take so many.
+    /// Like [`ShareConsumer::next`], for a caller with capacity for `count` jobs.
     async fn next_of(&self, count: usize) -> Result<Job> {
         self.ready.next(count).await
     }
 
-    /// Takes no more records, tells the brokers what was said of those in hand, gives back the rest,
-    /// and leaves the group. Brokers that cannot be told in a few seconds find out by themselves.
+    /// Stops fetching, sends pending acknowledgements, releases the remaining records and leaves
+    /// the group. Brokers that cannot be reached within a few seconds detect the departure by
+    /// themselves.
     pub async fn close(&self) {
         self.ready.close();
         let engine = self.engine.lock().take();
         if let Some(engine) = engine {
-            // It tells nothing, and whoever waits for it a second time waits for nothing.
+            // The task returns no result, and a second `close` has nothing to wait for.
             let _ = engine.await;
         }
     }
