@@ -1,5 +1,5 @@
-//! ListGroups (versions 0 to 5): the groups this broker coordinates, as far as the client may
-//! describe them. Who may describe the cluster sees all.
+//! ListGroups (versions 0 to 5): the groups that this broker coordinates and the client may
+//! describe. A client with Describe on the cluster sees all of them.
 
 use crate::coordinator::Unavailable;
 use crate::coordinator::group::{Answer, Request};
@@ -29,7 +29,7 @@ pub async fn handle(
             return ListGroupsResponse::default().with_error_code(unavailable.error().code());
         }
     };
-    // Filters are applied here: each shard would get its own copy of them.
+    // Filter here, because each shard would otherwise need its own copy of the filters.
     let lower = |all: &[StrBytes]| -> HashSet<String> {
         all.iter().map(|s| s.trim().to_lowercase()).collect()
     };
@@ -49,7 +49,7 @@ pub async fn handle(
     for answer in join_all(each).await {
         match answer {
             Ok(Answer::Listed(more)) => listed.extend(more),
-            // Lost in the meantime: its new coordinator lists them.
+            // The shard has moved meanwhile. Its new coordinator lists its groups.
             Err(Unavailable::NotCoordinator) => {}
             Err(Unavailable::Loading) => {
                 let error = ResponseError::CoordinatorLoadInProgress;

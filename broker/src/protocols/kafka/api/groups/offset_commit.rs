@@ -15,7 +15,7 @@ use std::collections::{HashMap, HashSet};
 use tidelog_proto_kafka::OffsetCommitRequest;
 use tidelog_proto_kafka::offset_commit::OffsetCommitRequestPartition;
 
-/// Versions in which a client may ask for a retention of its own.
+/// The versions in which a client can set the retention time.
 const WITH_RETENTION: std::ops::RangeInclusive<i16> = 2..=4;
 /// First version that names topics by id.
 const BY_ID: i16 = 10;
@@ -86,7 +86,7 @@ pub async fn handle(
     response(&request, code)
 }
 
-/// The answer with the error of each partition.
+/// Builds the response from each partition's error code.
 fn response(
     request: &OffsetCommitRequest,
     code: impl Fn(&str, i32) -> i16,

@@ -1,4 +1,5 @@
-//! OffsetFetch (versions 1 to 10): of one group, from version 8 on of several.
+//! OffsetFetch (versions 1 to 10): the committed offsets of one group or, from version 8 on, of
+//! several.
 
 use crate::coordinator::group::{Answer, FetchRequest, FetchedOffset, FetchedTopic, Request};
 use crate::metadata::MetadataImage;
@@ -21,7 +22,7 @@ use tidelog_proto_kafka::offset_fetch::{OffsetFetchRequestGroup, OffsetFetchRequ
 
 /// First version with several groups.
 const BATCHED: i16 = 8;
-/// First version with an error for the whole answer.
+/// First version with a top-level error code.
 const WITH_ERROR: i16 = 2;
 /// First version that names topics by id.
 const BY_ID: i16 = 10;
@@ -84,7 +85,7 @@ async fn batched(
                 refused.with_name(TopicName(text(name))).with_topic_id(id)
             }));
             let fetched = topics.into_iter().map(|topic| batched_topic(image, topic));
-            // Offsets of a deleted topic have no id to be told by.
+            // A deleted topic has no id to report its offsets under.
             let told = fetched.filter(|topic| version < BY_ID || !topic.topic_id.is_nil());
             group.with_topics(told.chain(refused).collect())
         }
@@ -153,12 +154,12 @@ fn single_refused(
     })
 }
 
-/// Partitions of a topic.
+/// A topic name and partition indexes.
 type Asked = (String, Vec<i32>);
 
 struct Fetched {
     topics: Vec<FetchedTopic>,
-    /// What was asked for by name, and the client may not describe.
+    /// Requested topics that the client may not describe.
     forbidden: Vec<Asked>,
 }
 
@@ -175,7 +176,7 @@ async fn fetch(
         let is_forbidden =
             |(name, _): &mut Asked| !context.may(Operation::Describe, Resource::Topic, name);
         forbidden.extend(named.extract_if(.., is_forbidden));
-        // An offset can have kilobytes of metadata, so a partition is answered once.
+        // An offset can have kilobytes of metadata, so each partition is returned only once.
         let mut seen = HashSet::new();
         for (name, partitions) in named {
             let name = name.as_str();
@@ -199,7 +200,8 @@ async fn fetch(
     Ok(Fetched { topics, forbidden })
 }
 
-/// Offset, leader epoch, metadata and error code of a partition; −1 where nothing is committed.
+/// A partition's offset, leader epoch, metadata and error code. The numbers are −1 if nothing is
+/// committed.
 fn told(offset: FetchedOffset) -> (i64, i32, String, i16) {
     match offset.committed {
         _ if offset.unstable => {

@@ -63,12 +63,12 @@ async fn describe(context: &RequestContext, id: &GroupId) -> Result<DescribedGro
         Ok(_) => Err(Refused::new(ResponseError::UnknownServerError, "")),
         Err(unavailable) => Err(Refused::new(
             unavailable.error(),
-            "The group's coordinator does not answer.",
+            "The group coordinator is not available.",
         )),
     }
 }
 
-/// Whether the client may describe all that members read, or want to.
+/// Whether the client may describe all topics that the members are assigned or subscribe to.
 fn may_know_topics(context: &RequestContext, group: &DescribedGroup) -> bool {
     let members = group.members.iter();
     let topics = members.flat_map(|member| {

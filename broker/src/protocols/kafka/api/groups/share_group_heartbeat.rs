@@ -55,7 +55,7 @@ async fn beat(
     let topics = request.subscribed_topic_names;
     let topics: Option<BTreeSet<String>> =
         topics.map(|topics| topics.iter().map(|topic| topic.to_string()).collect());
-    // Nothing is done for a member that names a topic which it may not know of.
+    // Reject the whole heartbeat if the member subscribes to a topic that it may not describe.
     for topic in topics.iter().flatten() {
         context.demand(Operation::Describe, Resource::Topic, topic)?;
     }
@@ -66,7 +66,7 @@ async fn beat(
         rack_id: owned(request.rack_id.as_ref()),
         topics,
         client_id: context.client_id.as_deref().unwrap_or_default().to_owned(),
-        // As Java shows addresses.
+        // Java's format for addresses.
         client_host: format!("/{}", context.session.peer.ip()),
     };
     heartbeat.validate()?;

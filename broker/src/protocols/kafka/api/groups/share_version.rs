@@ -1,14 +1,14 @@
-//! Whether there are share groups in this cluster.
+//! Checks whether share groups are enabled in the cluster.
 
 use crate::metadata::changes::Refused;
 use crate::metadata::features::SHARE_VERSION;
 use crate::protocols::kafka::api::context::RequestContext;
 use kafka_protocol::error::ResponseError;
 
-/// Lets requests about share groups through where they are on.
+/// Checks that share groups are enabled.
 ///
 /// # Errors
-/// UNSUPPORTED_VERSION, as in Kafka, and what is to be done.
+/// UNSUPPORTED_VERSION, as in Kafka, with a message that names the feature.
 pub fn demand(context: &RequestContext) -> Result<(), Refused> {
     let image = context.broker.cluster.metadata.load();
     if image.feature_level(SHARE_VERSION) > 0 {

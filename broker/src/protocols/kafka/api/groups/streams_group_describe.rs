@@ -19,7 +19,7 @@ use tidelog_proto_kafka::codec::encoded_size;
 use tidelog_proto_kafka::streams_group_describe as wire;
 use tidelog_proto_kafka::{StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
 
-/// A description of the topology was asked for, and nothing is kept of it (KIP-1331).
+/// The status of a requested topology description that the broker does not store (KIP-1331).
 const NOT_STORED: i8 = 1;
 
 impl Layout for StreamsGroupDescribeRequest {
@@ -86,12 +86,12 @@ async fn describe(
         Ok(_) => Err(Refused::new(ResponseError::UnknownServerError, "")),
         Err(unavailable) => Err(Refused::new(
             unavailable.error(),
-            "The group's coordinator does not answer.",
+            "The group coordinator is not available.",
         )),
     }
 }
 
-/// Whether the client may describe all that the application reads, writes and keeps.
+/// Whether the client may describe all topics of the topology.
 fn may_know_topics(context: &RequestContext, group: &Description) -> bool {
     let mut topics = group.topology.iter().flat_map(Topology::names);
     topics.all(|topic| context.may(Operation::Describe, Resource::Topic, topic))

@@ -1,7 +1,7 @@
 //! StreamsGroupHeartbeat (versions 0 and 1): a thread of a Kafka Streams application (KIP-1071).
 //!
-//! The topics that the application needs for itself are made here, before the answer, so that the
-//! member can begin at once.
+//! The handler creates the application's internal topics before it responds, so that the member can
+//! start immediately.
 
 use crate::config::check::{kept, topic_setting};
 use crate::coordinator::group::streams::endpoints::{EndpointTasks, Partitions};
@@ -32,8 +32,8 @@ use tidelog_proto_kafka::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatRes
 
 /// How long a new topic may take to get leaders.
 const CREATE_WAIT: Duration = Duration::from_secs(3);
-/// How often members report how far their state has come, and the lag at which a copy counts as
-/// complete: Kafka's defaults.
+/// Kafka's defaults for how often members report task offsets, and for the lag at which a state
+/// store counts as caught up.
 const TASK_OFFSET_INTERVAL_MS: i32 = 60_000;
 const ACCEPTABLE_RECOVERY_LAG: i32 = 10_000;
 
@@ -64,8 +64,8 @@ async fn serve(
     if image.feature_level(STREAMS_VERSION) == 0 {
         return Err(Refused::new(
             ResponseError::UnsupportedVersion,
-            "The feature streams.version is at level 0. Once every broker knows it, raise it with \
-             `tidelog cluster feature set streams.version 1`.",
+            "The feature streams.version is at level 0. Once every broker supports it, raise \
+             it with `tidelog cluster feature set streams.version 1`.",
         ));
     }
     context.demand(Operation::Read, Resource::Group, &request.group_id)?;
@@ -88,7 +88,8 @@ async fn serve(
     let made = handle_all(reply.missing.clone(), one).await;
     let failed: Vec<String> = made.into_iter().flatten().collect();
     if failed.is_empty() {
-        // The member goes on from where it is by now; what it was to be told is not forgotten.
+        // Repeat the heartbeat with the member's new epoch, and keep any assignment from the first
+        // reply.
         if !heartbeat.is_joining() {
             heartbeat.epoch = reply.epoch;
         }
@@ -102,7 +103,7 @@ async fn serve(
     Ok(reply)
 }
 
-/// Says why topics that the application needs are missing.
+/// Appends the reason to the status for missing internal topics.
 fn explain(reply: &mut Reply, why: &str) {
     for status in &mut reply.statuses {
         if status.code == Status::MISSING_INTERNAL_TOPICS {
@@ -111,7 +112,7 @@ fn explain(reply: &mut Reply, why: &str) {
     }
 }
 
-/// Those of the topics that the client may not create.
+/// The topics that the client may not create.
 fn forbidden<'a>(context: &RequestContext, topics: &'a [InternalTopic]) -> Vec<&'a str> {
     if context.sees(Operation::Create, Resource::Cluster, CLUSTER) {
         return Vec::new();
@@ -128,20 +129,20 @@ async fn ask(context: &RequestContext, heartbeat: &Heartbeat) -> Result<Reply, R
         Ok(_) => Err(Refused::new(ResponseError::UnknownServerError, "")),
         Err(unavailable) => Err(Refused::new(
             unavailable.error(),
-            "The group's coordinator does not answer.",
+            "The group coordinator is not available.",
         )),
     }
 }
 
-/// Names are checked before anything is kept of them, and the client has to be allowed to describe
-/// all of them.
+/// Validates the topic names before any is stored, and checks that the client may describe all of
+/// them.
 fn check_topics(context: &RequestContext, topology: Option<&Topology>) -> Result<(), Refused> {
     let names = || topology.into_iter().flat_map(Topology::names);
     for name in names() {
         let refuse = |why: String| Refused::new(ResponseError::StreamsInvalidTopology, why);
         if is_internal(name) {
             return Err(refuse(format!(
-                "Topic {name} is the cluster's own: a topology cannot use it."
+                "Topic {name} is internal to the cluster and cannot be used in a topology."
             )));
         }
         check_topic_name(name).map_err(|refused| refuse(refused.message))?;
@@ -149,7 +150,8 @@ fn check_topics(context: &RequestContext, topology: Option<&Topology>) -> Result
     names().try_for_each(|name| context.demand(Operation::Describe, Resource::Topic, name))
 }
 
-/// Makes a topic of the application; why not, if it is not there then.
+/// Creates an internal topic of the application. Returns the reason if the topic does not exist
+/// afterwards.
 async fn create(context: &RequestContext, topic: &InternalTopic) -> Option<String> {
     let configs = topic.configs.iter().map(|(name, value)| {
         let setting = topic_setting(name);
@@ -169,7 +171,7 @@ async fn create(context: &RequestContext, topic: &InternalTopic) -> Option<Strin
     };
     match made {
         Ok(_) => None,
-        // Another member was faster.
+        // Another member created it first.
         Err(refused) if refused.error == ResponseError::TopicAlreadyExists => None,
         Err(refused) => Some(format!("{}: {}", topic.name, refused.message)),
     }
@@ -209,7 +211,7 @@ fn heartbeat(
         instance_id: owned(request.instance_id.as_ref()),
         rack_id: owned(request.rack_id.as_ref()),
         client_id: owned(context.client_id.as_ref()).unwrap_or_default(),
-        // As Java shows addresses.
+        // Java's format for addresses.
         client_host: format!("/{}", context.session.peer.ip()),
         rebalance_timeout_ms: (timeout_ms != -1).then_some(timeout_ms),
         topology: request.topology.as_ref().map(topology).transpose()?,
@@ -247,7 +249,7 @@ fn offsets(said: &[wire::TaskOffset]) -> Result<BTreeMap<TaskId, i64>, Refused> 
     });
     let offsets: BTreeMap<TaskId, i64> = each.collect();
     if offsets.len() < said.len() {
-        return Err(invalid("Task offsets name a task twice."));
+        return Err(invalid("The task offsets list a task twice."));
     }
     Ok(offsets)
 }
@@ -291,7 +293,9 @@ fn topology(said: &wire::Topology) -> Result<Topology, Refused> {
     });
     let subtopologies: BTreeMap<String, Subtopology> = parts.collect();
     if subtopologies.len() < said.subtopologies.len() {
-        return Err(invalid("The topology has two subtopologies of one id."));
+        return Err(invalid(
+            "The topology has two subtopologies with the same id.",
+        ));
     }
     Ok(Topology {
         epoch: said.epoch,

@@ -1,4 +1,5 @@
-//! SyncGroup (versions 0 to 5): a member fetches its assignment, the leader hands all of them in.
+//! SyncGroup (versions 0 to 5): the group leader submits the assignments, and each member fetches
+//! its own.
 
 use crate::coordinator::group::{Answer, Request, SyncRequest};
 use crate::protocols::kafka::api::context::RequestContext;
@@ -8,7 +9,7 @@ use crate::security::{Operation, Resource};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 
-/// First version that says which protocol the member believes to have been chosen.
+/// First version in which the member sends the protocol type and name that it expects.
 const FIRST_WITH_PROTOCOL: i16 = 5;
 
 impl Layout for SyncGroupRequest {

@@ -1,4 +1,4 @@
-//! DeleteRecords (versions 0 to 2): moves the log start on all replicas.
+//! DeleteRecords (versions 0 to 2): advances the log start offset on all replicas.
 
 use crate::coordinator::topic::is_internal;
 use crate::partitions::find::{find_led, find_topic};
@@ -13,11 +13,11 @@ use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 use std::time::Duration;
 use tidelog_replication::ProposeError;
 
-/// A majority is waited for at least this long, however little the client gives: Kafka's leader
-/// moves its own log start whatever the time, and says that it worked.
+/// The minimum wait for a majority, however short the client's timeout. Kafka's leader advances its
+/// own log start offset regardless of the timeout, and reports success.
 const LIMIT_MIN_MS: i32 = 5_000;
 const LIMIT_MAX_MS: i32 = 60_000;
-/// Stands for the high watermark.
+/// The offset that means the high watermark.
 const HIGH_WATERMARK: i64 = -1;
 
 impl Layout for DeleteRecordsRequest {

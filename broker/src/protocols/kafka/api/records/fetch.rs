@@ -19,15 +19,15 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 use tidelog_replication::BrokerId;
 
-/// Longest a fetch waits, whatever the client asks for.
+/// The longest that a fetch waits, regardless of the request.
 const WAIT_MAX_MS: i32 = 60_000;
-/// Records in one answer at most, whatever the client asks for, as Kafka's `fetch.max.bytes`; a
-/// single batch may be larger.
+/// The most record bytes in one response, regardless of the request, like Kafka's
+/// `fetch.max.bytes`. A single batch may be larger.
 const RESPONSE_MAX_BYTES: i32 = 55 << 20;
 const READ_COMMITTED: i8 = 1;
-/// First version whose clients go on at another replica.
+/// First version whose clients can be redirected to a preferred replica.
 const FIRST_WITH_RACK: i16 = 11;
-/// First version that tells of the last epoch that the client has.
+/// First version with the client's last fetched epoch.
 const FIRST_WITH_LAST_EPOCH: i16 = 12;
 
 impl Layout for FetchRequest {
@@ -101,7 +101,8 @@ async fn answer(
     let asked = fetch.asked.clone();
     let each = || asked.iter().enumerate();
     let readable = each().filter(|(place, _)| !refused.contains_key(place));
-    // Filters cannot say how many there will be, and a session may have thousands.
+    // Preallocate, because a filter has no size hint and a session may have thousands of
+    // partitions.
     let mut all_wanted = Vec::with_capacity(asked.len());
     all_wanted.extend(readable.map(|(_, a)| wanted(a, head.version)));
     let cluster = &context.broker.cluster;
@@ -183,7 +184,7 @@ fn told_of(index: i32, read: Read) -> PartitionAnswer {
     answer
 }
 
-/// Where the leaders are that the client did not know, by its own listener.
+/// The addresses, on the client's listener, of the leaders that the response redirects to.
 pub fn endpoints(view: View<'_>, leaders: impl Iterator<Item = BrokerId>) -> Vec<BrokerMeta> {
     let leaders: BTreeSet<BrokerId> = leaders.collect();
     let known = leaders.iter().filter_map(|id| view.broker(*id));

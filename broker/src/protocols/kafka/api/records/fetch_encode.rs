@@ -1,4 +1,4 @@
-//! Encodes a fetch answer.
+//! Encodes a Fetch response.
 
 use super::pieces::Pieces;
 use crate::metadata::BrokerMeta;
@@ -17,7 +17,7 @@ pub struct FetchAnswer {
     pub error_code: i16,
     pub session_id: i32,
     pub topics: Vec<TopicAnswer>,
-    /// Where the leaders named in `current_leader` are (version 16).
+    /// The addresses of the leaders named in `current_leader` (version 16).
     pub endpoints: Vec<BrokerMeta>,
 }
 
@@ -35,9 +35,9 @@ pub struct PartitionAnswer {
     pub high_watermark: i64,
     pub last_stable_offset: i64,
     pub log_start_offset: i64,
-    /// −1: this broker.
+    /// −1 means this broker.
     pub preferred_read_replica: i32,
-    /// `(epoch, end offset)` at which the client's log and this one part.
+    /// The `(epoch, end offset)` at which the client's log diverges from this one.
     pub diverging: Option<(i32, i64)>,
     /// `(leader, epoch)`
     pub current_leader: Option<(i32, i32)>,
@@ -73,7 +73,7 @@ impl PartitionAnswer {
     }
 }
 
-/// The answer in the request's version.
+/// Encodes the response in the request's version.
 pub fn encode(head: Head, answer: FetchAnswer) -> anyhow::Result<Reply> {
     let version = head.version;
     let mut out = Pieces::new(start::<FetchResponse>(head)?, version >= FLEXIBLE);
@@ -141,7 +141,7 @@ fn encode_partition(out: &mut Pieces, version: i16, partition: PartitionAnswer) 
     }
 }
 
-/// Tagged field 0 of the whole answer.
+/// Tagged field 0 of the response.
 fn encode_endpoints(out: &mut Pieces, endpoints: &[BrokerMeta]) {
     let mut inner = Pieces::new(BytesMut::new(), true);
     inner.endpoints(endpoints);

@@ -1,8 +1,9 @@
-//! Incremental fetch sessions (KIP-227): a client names its partitions once, later only what
-//! changes, and is answered only about partitions that have something new.
+//! Incremental fetch sessions (KIP-227). A client lists its partitions once and then sends only
+//! changes. Responses include only the partitions that have changed.
 //!
-//! The rules are those of Kafka's `FetchSession` and `FetchSessionCache`: epoch 0 asks for all and
-//! for a new session, −1 for all without one, and any other has to be the session's next.
+//! The behavior follows Kafka's `FetchSession` and `FetchSessionCache`: epoch 0 is a full fetch
+//! that creates a session, −1 is a full fetch without a session, and any other epoch must be the
+//! session's next.
 
 use super::fetch_encode::{FetchAnswer, PartitionAnswer, TopicAnswer};
 use super::read_rights::Clearance;
@@ -17,27 +18,27 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use uuid::Uuid;
 
-/// Session epochs with a meaning of their own.
+/// Special session epochs.
 const NEW_SESSION: i32 = 0;
 const NO_SESSION: i32 = -1;
 /// First version that names topics by id.
 pub const FIRST_WITH_IDS: i16 = 13;
-/// A session neither used nor created for this long may give way to another, as in Kafka.
+/// As in Kafka, a session can be evicted this long after its last use or its creation.
 const EVICTABLE_AFTER: Duration = Duration::from_secs(120);
-/// Partitions of all sessions together, by their [`Key::weight`]: a bound on memory where Kafka has
-/// none. One session has no more than one request can name.
+/// The limit on partitions in all sessions, weighted by [`Key::weight`]. It bounds memory, which
+/// Kafka does not. One session cannot have more partitions than one request can list.
 const PARTITIONS_MAX: usize = 1_000_000;
 
-/// A partition a client wants to read, and from where.
+/// A partition to fetch, with its fetch position.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Asked {
     pub topic: TopicName,
     pub topic_id: Uuid,
     pub partition: i32,
-    /// −1: the client does not know.
+    /// −1 if the client does not know it.
     pub current_leader_epoch: i32,
     pub fetch_offset: i64,
-    /// −1: the client does not say.
+    /// −1 if the client does not send it.
     pub last_fetched_epoch: i32,
     pub max_bytes: i32,
 }
@@ -60,7 +61,7 @@ impl Asked {
     }
 }
 
-/// By name before version 13, by id since; the other one is empty.
+/// Identifies the topic by name before version 13, and by id from then on. The other is empty.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Key(TopicName, Uuid, i32);
 
@@ -79,7 +80,7 @@ impl Key {
     }
 }
 
-/// A partition as the client was last told of it.
+/// A partition with the offsets last sent to the client.
 #[derive(Debug)]
 struct Cached {
     asked: Asked,
@@ -88,30 +89,30 @@ struct Cached {
 }
 
 impl Cached {
-    /// Whether the client has to be told `answer`; remembers what it is told.
+    /// Records `result`, and returns whether the response must include it.
     fn update(&mut self, answer: &PartitionAnswer) -> bool {
         let failed = answer.error_code != 0 || answer.diverging.is_some();
         let moved = self.high_watermark != answer.high_watermark
             || self.log_start_offset != answer.log_start_offset;
-        // After an error the partition is told again as soon as it is well.
+        // After an error, include the partition again as soon as it recovers.
         self.high_watermark = if failed { -1 } else { answer.high_watermark };
         self.log_start_offset = answer.log_start_offset;
         failed || moved || !answer.records.is_empty() || answer.preferred_read_replica >= 0
     }
 }
 
-/// One client's partitions at this broker, in the order in which they are read.
+/// One client's partitions at this broker, in read order.
 #[derive(Debug)]
 struct Session {
     by_id: bool,
-    /// That of the next request.
+    /// The epoch expected in the next request.
     epoch: i32,
     order: BTreeMap<u64, Cached>,
     places: HashMap<Key, u64>,
     next_place: u64,
-    /// Of all its partitions.
+    /// The total weight of the session's partitions.
     weight: usize,
-    /// Of whoever was found to be allowed to read all partitions that it has.
+    /// The cached authorization to read all partitions of the session.
     clearance: Option<Clearance>,
 }
 
@@ -128,8 +129,8 @@ impl Session {
         }
     }
 
-    /// A name in a request is a slice of its frame, and would keep all of that in memory. So the
-    /// session stores a copy, which adjacent partitions of a topic share.
+    /// A name in a request is a slice of its frame and would keep the whole frame in memory. The
+    /// session therefore stores a copy, which adjacent partitions of a topic share.
     fn put(&mut self, mut asked: Asked) {
         let place = self.places.get(&asked.key());
         if let Some(cached) = place.and_then(|p| self.order.get_mut(p)) {
@@ -166,8 +167,8 @@ impl Session {
         }
     }
 
-    /// Keeps the answer in mind: whether the client has to be told. A partition that gave records
-    /// goes to the end, so that the size limit does not starve those behind it.
+    /// Records `result`, and returns whether the response must include it. A partition that
+    /// returned records moves to the end, so that the size limit does not starve the others.
     fn answered(&mut self, key: Key, answer: &PartitionAnswer) -> bool {
         let Some(place) = self.places.get(&key).copied() else {
             return true;
@@ -185,7 +186,7 @@ impl Session {
     }
 }
 
-/// The epoch after this one; 0 and −1 keep their meanings.
+/// The next epoch, which skips the special values 0 and −1.
 fn following(epoch: i32) -> i32 {
     if epoch == i32::MAX { 1 } else { epoch + 1 }
 }
@@ -198,25 +199,25 @@ struct Slot {
     used: Instant,
 }
 
-/// Which session a fetch belongs to.
+/// The session that a fetch belongs to.
 enum Belonging {
     None,
-    /// To one that is made with its answer.
+    /// A session that is created with the response.
     New {
         by_id: bool,
     },
     Incremental {
         id: i32,
         session: Arc<Mutex<Session>>,
-        /// The session's next while no other request has come between.
+        /// The session's next epoch, unless another request has intervened.
         following: i32,
     },
 }
 
-/// A fetch under way: what to read, in this order.
+/// A fetch in progress, with its partitions in read order.
 pub struct SessionFetch {
     pub asked: Arc<[Asked]>,
-    /// Of whoever may read all of it, as the session knows it or will.
+    /// The authorization to read all partitions, loaded from the session or to be stored in it.
     pub clearance: Option<Clearance>,
     belonging: Belonging,
 }
@@ -234,7 +235,7 @@ struct Cache {
 }
 
 impl FetchSessions {
-    /// `slots`: sessions kept at most.
+    /// `slots` is the maximum number of sessions.
     pub fn new(slots: usize) -> Self {
         Self {
             slots,
@@ -242,20 +243,20 @@ impl FetchSessions {
         }
     }
 
-    /// Sessions kept now.
+    /// The number of cached sessions.
     pub fn len(&self) -> usize {
         self.cache.lock().by_id.len()
     }
 
-    /// Whether there are none.
+    /// Whether there are no sessions.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// What a request asks for, with what its session knows.
+    /// Merges a request with its session and returns the partitions to read.
     ///
     /// # Errors
-    /// The error of the whole answer: there is no such session, or the request is not its next.
+    /// Returns the top-level error if the session does not exist or the epoch is not its next.
     pub fn begin(
         &self,
         request: &FetchRequest,
@@ -325,8 +326,7 @@ impl FetchSessions {
         })
     }
 
-    /// The answer to a fetch whose client has to pause: it tells nothing, and the client asks for
-    /// the same again.
+    /// The empty response for a throttled client, which then fetches the same data again.
     pub fn put_off(&self, fetch: SessionFetch) -> FetchAnswer {
         let Belonging::Incremental {
             id,
@@ -345,7 +345,7 @@ impl FetchSessions {
         }
     }
 
-    /// The answer to a fetch; `answers` belong to [`SessionFetch::asked`], one to each.
+    /// Builds the response. `results` has one entry for each of [`SessionFetch::requested`].
     pub fn finish(
         &self,
         fetch: SessionFetch,
@@ -396,14 +396,14 @@ impl Cache {
         }
     }
 
-    /// The new session's id; 0 when there is no room for it.
+    /// Returns the new session's id, or 0 if the cache is full.
     fn add(&mut self, session: Session, slots: usize, now: Instant) -> i32 {
         let partitions = session.weight;
         let fits = self.partitions + partitions <= PARTITIONS_MAX;
         if !fits || slots == 0 || (self.by_id.len() >= slots && !self.evict(partitions, now)) {
             return 0;
         }
-        // Nobody shall guess another's session.
+        // Session ids are random, so that a client cannot guess another's.
         let id = loop {
             let id = (Uuid::new_v4().as_u128() as u32 >> 1) as i32;
             if id != 0 && !self.by_id.contains_key(&id) {
@@ -421,8 +421,8 @@ impl Cache {
         id
     }
 
-    /// Makes room for a session of so many partitions: one that is not used any more goes, or else
-    /// the smallest that has had its time, if it is smaller than the new one.
+    /// Evicts a session to make space for one of this size. Prefers an idle session, and otherwise
+    /// takes the smallest that is old enough, if it is smaller than the new one.
     fn evict(&mut self, partitions: usize, now: Instant) -> bool {
         let is_old = |since: Instant| now.saturating_duration_since(since) > EVICTABLE_AFTER;
         let oldest = self.by_id.iter().min_by_key(|(_, slot)| slot.used);
@@ -439,7 +439,7 @@ impl Cache {
     }
 }
 
-/// What a request names.
+/// The partitions that a request lists.
 pub fn asked(request: &FetchRequest) -> impl Iterator<Item = Asked> {
     request.topics.iter().flat_map(|topic| {
         topic
@@ -449,7 +449,7 @@ pub fn asked(request: &FetchRequest) -> impl Iterator<Item = Asked> {
     })
 }
 
-/// Neighbours of one topic come under one entry.
+/// Groups consecutive partitions of a topic under one entry.
 fn whole<'a>(
     session_id: i32,
     told: impl Iterator<Item = (&'a Asked, PartitionAnswer)>,

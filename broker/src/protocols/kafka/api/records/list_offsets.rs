@@ -26,7 +26,7 @@ const MAX_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
-/// Special timestamps and the version each came with.
+/// The special timestamps, and the version that introduced each.
 const SPECIAL: [(i64, i16); 6] = [
     (LATEST, 1),
     (EARLIEST, 1),
@@ -80,8 +80,8 @@ pub async fn handle(
         );
         topics.push(ListOffsetsTopicResponse::default().with_name(asked.name));
     }
-    // Concurrently: an idle leader has to ask its followers, and one that is cut off waits for
-    // them.
+    // Look up concurrently, because an idle leader must confirm its leadership with its followers,
+    // and a partitioned one waits for them.
     let (isolation, searches) = (request.isolation_level, &Semaphore::new(SEARCHES_MAX));
     let one = |(position, name, asked): (usize, TopicName, ListOffsetsPartition)| async move {
         let found = find(context, searches, &name, &asked, isolation, version).await;
@@ -131,7 +131,7 @@ async fn find(
             asked.current_leader_epoch,
         )?
     };
-    // Another broker may lead by now, and have acknowledged records that are not here.
+    // Another broker may have become the leader and acknowledged records that this one lacks.
     let needs_end = asked.timestamp >= 0 || [LATEST, MAX_TIMESTAMP].contains(&asked.timestamp);
     if needs_end && !found.partition.confirm_leader(found.epoch).await {
         return Err(ResponseError::NotLeaderOrFollower);
@@ -147,7 +147,7 @@ async fn find(
             let start = log.log_start_offset();
             (-1, start, epoch_of(&log, start))
         }
-        // There is no tiered storage: nothing lies there, and nothing waits for it.
+        // There is no tiered storage, so no offset is tiered or pending upload.
         LATEST_TIERED | EARLIEST_PENDING_UPLOAD => (-1, -1, -1),
         at => {
             let end = readable_end(&log, isolation_level);
@@ -166,7 +166,7 @@ async fn find(
         .with_leader_epoch(epoch))
 }
 
-/// End of what a consumer of that isolation may see.
+/// The end offset visible at this isolation level.
 fn readable_end(log: &PartitionLog, isolation_level: i8) -> i64 {
     if isolation_level == READ_COMMITTED {
         log.last_stable_offset()
@@ -175,7 +175,7 @@ fn readable_end(log: &PartitionLog, isolation_level: i8) -> i64 {
     }
 }
 
-/// Looks inside batches, which may have to come from the disk.
+/// Searches inside batches, which may have to be read from disk.
 async fn by_time(
     host: &Host,
     log: Arc<PartitionLog>,
@@ -188,7 +188,7 @@ async fn by_time(
     match looked.await {
         Some(Ok(found)) => Ok(found),
         Some(Err(error)) => {
-            tracing::error!("offset by time: {error}");
+            tracing::error!("cannot look up offset by timestamp: {error}");
             Err(ResponseError::KafkaStorageError)
         }
         None => Err(ResponseError::KafkaStorageError),

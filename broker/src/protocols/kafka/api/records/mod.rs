@@ -1,4 +1,4 @@
-//! Reading and writing records.
+//! APIs for reading and writing records.
 
 mod delete_records;
 mod fetch;

@@ -1,4 +1,5 @@
-//! OffsetForLeaderEpoch (KIP-320): where an epoch ended, so that a client notices truncation.
+//! OffsetForLeaderEpoch (KIP-320): returns the end offset of an epoch, so that a client can detect
+//! truncation.
 
 use crate::partitions::find::{find_led, find_topic};
 use crate::protocols::kafka::api::context::RequestContext;
@@ -10,7 +11,7 @@ use kafka_protocol::messages::offset_for_leader_epoch_response::{
     EpochEndOffset, OffsetForLeaderEpochResponse, OffsetForLeaderTopicResult,
 };
 
-/// Stands for an epoch that is not known, which ends nowhere.
+/// An unknown epoch, which has no end offset.
 const NO_EPOCH: i32 = -1;
 
 impl Layout for OffsetForLeaderEpochRequest {
@@ -29,7 +30,7 @@ pub async fn handle(
     _version: i16,
 ) -> OffsetForLeaderEpochResponse {
     let image = context.broker.cluster.metadata.load();
-    // It was the brokers' alone before clients had it.
+    // ClusterAction suffices, because in Kafka only brokers originally used this API.
     let is_broker = context.sees(Operation::ClusterAction, Resource::Cluster, CLUSTER);
     let topics = request
         .topics

@@ -1,12 +1,11 @@
-//! Writes answers with records as small buffers and slices of the log, so that records are not
-//! copied.
+//! Builds responses from small buffers and slices of the log, so that records are not copied.
 
 use crate::metadata::BrokerMeta;
 use crate::protocols::kafka::wire::reply::{Reply, finish};
 use bytes::{BufMut, BytesMut};
 use tidelog_storage::log::Slice;
 
-/// Pieces written so far and the buffer the next fields go to.
+/// The chunks written so far, and the buffer for the next fields.
 pub struct Pieces {
     pub flexible: bool,
     first: Option<BytesMut>,
@@ -15,7 +14,8 @@ pub struct Pieces {
 }
 
 impl Pieces {
-    /// `buffer` is what the answer begins with; `flexible`: with compact lengths and tagged fields.
+    /// `buffer` holds the start of the response. `flexible` selects compact lengths and tagged
+    /// fields.
     pub fn new(buffer: BytesMut, flexible: bool) -> Pieces {
         Pieces {
             flexible,
@@ -33,7 +33,7 @@ impl Pieces {
         self.buffer.put_u8(value as u8);
     }
 
-    /// Length of an array, or of bytes; `None` is null.
+    /// Writes the length of an array or of bytes. `None` is null.
     pub fn length(&mut self, length: Option<usize>) {
         if self.flexible {
             self.varint(length.map_or(0, |l| l as u32 + 1));
@@ -51,7 +51,7 @@ impl Pieces {
         self.buffer.put_slice(text.as_bytes());
     }
 
-    /// Null where there is none; only in flexible versions.
+    /// Writes a nullable string. Only for flexible versions.
     pub fn string_or_null(&mut self, text: Option<&str>) {
         match text {
             Some(text) => self.string(text),
@@ -65,7 +65,7 @@ impl Pieces {
         }
     }
 
-    /// Record batches, which stay where they are.
+    /// Appends record batches without copying them.
     pub fn records(&mut self, records: Vec<Slice>) {
         let bytes = records.iter().map(|slice| slice.len()).sum();
         self.length(Some(bytes));
@@ -74,7 +74,7 @@ impl Pieces {
         }
     }
 
-    /// A piece that stays where it is; what is in the buffer goes before it.
+    /// Appends a slice without copying it, after the contents of the buffer.
     fn foreign(&mut self, piece: Slice) {
         let filled = self.buffer.split();
         match &self.first {
@@ -84,7 +84,7 @@ impl Pieces {
         self.pieces.push(piece);
     }
 
-    /// Where brokers are; only in flexible versions.
+    /// Writes broker addresses. Only for flexible versions.
     pub fn endpoints(&mut self, endpoints: &[BrokerMeta]) {
         self.length(Some(endpoints.len()));
         for broker in endpoints {

@@ -38,7 +38,7 @@ fn forgetting(mut request: FetchRequest, topic: &str, partitions: &[i32]) -> Fet
     request
 }
 
-/// An answer with a high watermark and, perhaps, records.
+/// A partition result with a high watermark and, optionally, records.
 fn at(index: i32, high_watermark: i64, records: bool) -> PartitionAnswer {
     PartitionAnswer {
         index,
@@ -76,7 +76,7 @@ impl Client {
         Ok(self.sessions.finish(fetch, answers, self.now))
     }
 
-    /// A session of these partitions of topic `t`, all empty.
+    /// Creates a session with this many empty partitions of topic `t`.
     fn create(&self, partitions: i32) -> i32 {
         let wanted: Vec<_> = (0..partitions).map(|p| ("t", p, 0)).collect();
         let answer = self.fetch(&request(0, 0, &wanted), |a| at(a.partition, 0, false));
@@ -102,7 +102,7 @@ fn only_what_changed_is_told() {
     let answer = client
         .fetch(&full, |a| at(a.partition, 10, false))
         .expect("full");
-    assert_eq!(told(&answer).len(), 3, "a new session is told all");
+    assert_eq!(told(&answer).len(), 3, "a new session gets all partitions");
     let id = answer.session_id;
     assert!(id > 0);
 
@@ -204,7 +204,7 @@ fn partitions_are_added_changed_and_forgotten() {
     assert_eq!(asked, [(1, 44), (2, 3)]);
     let answers = vec![at(1, 0, false), at(2, 0, false)];
     let answer = client.sessions.finish(fetch, answers, client.now);
-    assert_eq!(told(&answer), of_t(&[2]), "the new one is told");
+    assert_eq!(told(&answer), of_t(&[2]), "the new partition is included");
 
     let all_gone = forgetting(request(id, 2, &[]), "t", &[1, 2]);
     let answer = client
@@ -220,7 +220,7 @@ fn a_request_out_of_turn_is_refused() {
     let id = client.create(1);
     let begin = |request: &FetchRequest, version| {
         let begun = client.sessions.begin(request, version, client.now);
-        begun.map(|_| ()).expect_err("refused")
+        begun.map(|_| ()).expect_err("rejected")
     };
     for unknown in [0, id.wrapping_add(1).max(1), -4] {
         let error = begin(&request(unknown, 1, &[]), BY_NAME);
@@ -233,14 +233,14 @@ fn a_request_out_of_turn_is_refused() {
     let error = begin(&request(id, 1, &[]), BY_ID);
     assert_eq!(error, ResponseError::FetchSessionTopicIdError);
 
-    // Two requests at once: the first one's answer comes too late.
+    // Two concurrent requests: the first one's response is too late.
     let first = client
         .sessions
         .begin(&request(id, 1, &[]), BY_NAME, client.now)
-        .expect("in turn");
+        .expect("the expected epoch");
     client
         .fetch(&request(id, 2, &[]), |a| at(a.partition, 0, false))
-        .expect("in turn");
+        .expect("the expected epoch");
     let late = client
         .sessions
         .finish(first, vec![at(0, 0, false)], client.now);
@@ -250,7 +250,7 @@ fn a_request_out_of_turn_is_refused() {
     );
     client
         .fetch(&request(id, 3, &[]), |a| at(a.partition, 0, false))
-        .expect("the session goes on");
+        .expect("the session continues");
 }
 
 #[test]
@@ -286,7 +286,7 @@ fn a_full_cache_gives_way_by_age_and_size() {
     let mut client = Client::new(2);
     let small = client.create(1);
     let large = client.create(5);
-    assert_eq!(client.create(9), 0, "both are young");
+    assert_eq!(client.create(9), 0, "both sessions are too recent to evict");
 
     client.now += EVICTABLE_AFTER + Duration::from_secs(1);
     for id in [small, large] {
@@ -296,7 +296,7 @@ fn a_full_cache_gives_way_by_age_and_size() {
     }
     assert_eq!(client.create(1), 0, "none is smaller");
     let larger = client.create(3);
-    assert!(larger > 0, "the session of one partition gives way");
+    assert!(larger > 0, "the session with one partition is evicted");
     let gone = client.fetch(&request(small, 2, &[]), |a| at(a.partition, 0, false));
     assert_eq!(
         gone.map(|_| ()).expect_err("evicted"),
@@ -305,7 +305,7 @@ fn a_full_cache_gives_way_by_age_and_size() {
 
     client.now += EVICTABLE_AFTER + Duration::from_secs(1);
     let newest = client.create(1);
-    assert!(newest > 0, "any unused session gives way");
+    assert!(newest > 0, "any idle session is evicted");
     assert_eq!(client.sessions.len(), 2);
     assert_eq!(FetchSessions::new(0).cache.lock().by_id.len(), 0);
     assert_eq!(Client::new(0).create(1), 0, "no slots, no sessions");
@@ -317,7 +317,7 @@ fn who_may_read_all_of_a_session_may_until_it_grows() {
     let clearance = Clearance::new(7, Principal::named("ann"), [127, 0, 0, 1].into());
     let fetch = |request: &FetchRequest, clears: bool| {
         let begun = client.sessions.begin(request, BY_NAME, client.now);
-        let mut fetch = begun.expect("the session goes on");
+        let mut fetch = begun.expect("the session continues");
         let known = fetch.clearance.clone();
         if clears {
             fetch.clearance = Some(clearance.clone());
