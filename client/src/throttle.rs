@@ -1,7 +1,8 @@
-//! How long a broker wants to hear nothing, because the client has used more than its quota allows.
+//! Reads the throttle time from responses: how long a client that has exceeded its quota must stop
+//! sending.
 //!
-//! Older versions of the protocol say so too, but there the broker itself has held the answer back
-//! (KIP-219).
+//! Older API versions also report a throttle time, but there the broker has already delayed the
+//! response (KIP-219).
 
 use kafka_protocol::messages::{
     AddOffsetsToTxnResponse, AddPartitionsToTxnResponse, ConsumerGroupHeartbeatResponse,
@@ -16,7 +17,7 @@ use tidelog_proto_kafka::{ShareAcknowledgeResponse, ShareFetchResponse};
 
 macro_rules! answers {
     ($($response:ident from $first:literal,)*) => {
-        /// The pause that an answer of this version asks for.
+        /// Returns the time that the client must wait after a response of this version.
         pub(crate) fn pause(response: &dyn Any, version: i16) -> Duration {
             $(if let Some(response) = response.downcast_ref::<$response>() {
                 let asked = if version >= $first { response.throttle_time_ms } else { 0 };
@@ -27,7 +28,8 @@ macro_rules! answers {
     };
 }
 
-// Those that a client goes on sending, with the first version that leaves the pause to it.
+// The APIs that a client sends repeatedly, each with the first version that uses client-side
+// throttling.
 answers! {
     ProduceResponse from 6,
     FetchResponse from 8,

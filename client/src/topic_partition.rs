@@ -1,9 +1,9 @@
-//! The name of a partition.
+//! The identifier of a partition.
 
 use std::fmt;
 use std::sync::Arc;
 
-/// A topic and one of its partitions, counted from 0. Clones share the name.
+/// A topic name and a zero-based partition index. Clones share the name.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct TopicPartition {
     /// The topic's name.

@@ -1,7 +1,7 @@
-//! Traces from producers to consumers: the W3C `traceparent` in the headers of records.
+//! Propagates traces from producers to consumers through the W3C `traceparent` record header.
 //!
-//! Whatever runs within [`TraceContext::scope`] sends its records as part of the trace, unless the
-//! producer is set not to; the consumer gets the context back from the record and goes on in it.
+//! Records sent within [`TraceContext::scope`] carry the trace, unless the producer has tracing
+//! disabled. A consumer reads the context from the record and continues the trace.
 
 use crate::record::{ConsumerRecord, Header, Record};
 use bytes::Bytes;
@@ -17,7 +17,7 @@ tokio::task_local! {
     static CURRENT: TraceContext;
 }
 
-/// A place in a trace, as W3C Trace Context has it.
+/// A position in a trace, as defined by W3C Trace Context.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TraceContext {
     trace_id: u128,
@@ -26,7 +26,7 @@ pub struct TraceContext {
 }
 
 impl TraceContext {
-    /// A new trace.
+    /// Starts a new trace.
     pub fn begin() -> TraceContext {
         TraceContext {
             trace_id: uuid::Uuid::new_v4().as_u128(),
@@ -35,12 +35,12 @@ impl TraceContext {
         }
     }
 
-    /// The one that this code runs in, if any.
+    /// Returns the context of the current task, if any.
     pub fn current() -> Option<TraceContext> {
         CURRENT.try_with(|context| *context).ok()
     }
 
-    /// The next step of the same trace.
+    /// Returns a new span in the same trace.
     #[must_use]
     pub fn child(self) -> TraceContext {
         TraceContext {
@@ -60,7 +60,7 @@ impl TraceContext {
         CURRENT.scope(self, work.instrument(span)).await
     }
 
-    /// The context that a record carries, if it does and makes sense.
+    /// Returns the context in a record's headers, if it is present and valid.
     pub fn of(record: &ConsumerRecord) -> Option<TraceContext> {
         let mut headers = record.headers.iter();
         let header = headers.find(|header| header.key == TRACEPARENT)?;
@@ -70,7 +70,7 @@ impl TraceContext {
             .ok()
     }
 
-    /// Gives `record` the current context, unless there is none or it has one already.
+    /// Adds the current context, if any, to `record` unless it already has one.
     pub(crate) fn attach(record: &mut Record) {
         let Some(context) = TraceContext::current() else {
             return;
@@ -89,7 +89,7 @@ impl TraceContext {
 }
 
 fn new_span_id() -> u64 {
-    // Not 0, which stands for none.
+    // A span ID of 0 is invalid.
     (uuid::Uuid::new_v4().as_u128() >> 64) as u64 | 1
 }
 
@@ -105,7 +105,7 @@ impl fmt::Display for TraceContext {
     }
 }
 
-/// Not a `traceparent`.
+/// The error for an invalid `traceparent` value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("not a traceparent")]
 pub struct NotATraceparent;
@@ -125,7 +125,7 @@ impl FromStr for TraceContext {
         let (Some(version), Some(trace_id), Some(span_id), Some(flags)) = fields else {
             return Err(NotATraceparent);
         };
-        // Later versions may have more fields; the first has not.
+        // Only versions after 0 may have additional fields.
         let extra = parts.next().is_some();
         if version == 0xff || (version == 0 && extra) || trace_id == 0 || span_id == 0 {
             return Err(NotATraceparent);

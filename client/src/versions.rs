@@ -1,10 +1,10 @@
-//! Which version of each API to speak with one broker.
+//! Negotiates API versions with one broker.
 
 use kafka_protocol::messages::ApiVersionsResponse;
 use kafka_protocol::protocol::{Request, VersionRange};
 use std::collections::HashMap;
 
-/// What one broker said it speaks.
+/// The API versions and finalized features that one broker reported.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ApiVersions {
     ranges: HashMap<i16, VersionRange>,
@@ -32,7 +32,7 @@ impl ApiVersions {
         }
     }
 
-    /// Every API with its lowest and highest version, by key.
+    /// Returns every API with its version range, sorted by key.
     pub(crate) fn ranges(&self) -> Vec<(i16, VersionRange)> {
         let mut ranges: Vec<_> = self
             .ranges
@@ -48,7 +48,7 @@ impl ApiVersions {
         self.features.get(name).copied()
     }
 
-    /// The highest version both sides speak, at most `max`; None when there is none.
+    /// Returns the highest version, up to `max`, that both sides support, if any.
     pub(crate) fn negotiate<R: Request>(&self, max: i16) -> Option<i16> {
         let shared = self.ranges.get(&R::KEY)?.intersect(&VersionRange {
             min: R::VERSIONS.min,

@@ -1,8 +1,8 @@
-//! The task behind a share consumer: keeps the membership alive, has one request on its way to each
-//! leader that it reads from, and sends what is said of records.
+//! The background task of a share consumer. It sends heartbeats, keeps one request in flight to
+//! each leader that it reads from, and sends acknowledgements.
 //!
-//! It owns everything that changes, and waits for nothing but events. What it decides by is in
-//! plain data: `session`, `ledger`, `appetite`.
+//! The task owns all mutable state and waits only for events. Its decisions are made on the plain
+//! data in `session`, `in_flight` and `prefetch`.
 
 use super::appetite::Appetite;
 use super::config::ShareConfig;
@@ -23,11 +23,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-/// How often locks are looked after, as they last for seconds.
+/// How often acquisition locks, which last for seconds, are checked.
 const TEND_EVERY: Duration = Duration::from_millis(100);
-/// The same while there are none.
+/// The check interval while no locks are held.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// For telling the brokers that the member goes.
+/// The time limit for closing sessions and leaving the group.
 const CLOSE_LIMIT: Duration = Duration::from_secs(10);
 
 pub(super) struct Engine {
@@ -36,31 +36,31 @@ pub(super) struct Engine {
     ready: Arc<Ready>,
     member: Member,
     assignment: Assignment,
-    /// By leader.
+    /// The share sessions, by leader ID.
     sessions: BTreeMap<i32, Session>,
-    /// Not read before the cluster was looked at anew.
+    /// The partitions that are skipped until the next metadata refresh.
     troubled: BTreeSet<Place>,
     events: FuturesUnordered<BoxFuture<'static, Event>>,
     appetite: Appetite,
-    /// None while a heartbeat is on its way.
+    /// When the next heartbeat is due; `None` while one is in flight.
     beat_at: Option<Instant>,
     tend_at: Instant,
     refresh_at: Option<Instant>,
     refreshing: bool,
-    /// Between looks at the cluster, and between heartbeats that fail.
+    /// The backoff between metadata refreshes and between failed heartbeats.
     backoff: Backoff,
-    /// When a broker last did what it was asked for.
+    /// When a request last succeeded.
     well_at: Instant,
 }
 
-/// Something that the engine waits for has come.
+/// The completion of a background operation.
 enum Event {
     Beaten(Result<ShareGroupHeartbeatResponse>),
     Refreshed(Result<()>),
     Done(Box<Done>),
 }
 
-/// Tells those who wait that the engine is gone, however it went.
+/// Notifies waiting callers when the engine ends, however it ends.
 struct Ending(Arc<Ready>);
 
 impl Drop for Ending {
@@ -96,7 +96,7 @@ impl Engine {
         }
     }
 
-    /// Runs until the consumer is closed, and then tells the brokers.
+    /// Runs until the consumer is closed, then closes the sessions and leaves the group.
     pub(super) async fn run(mut self) {
         let _ending = Ending(self.ready.clone());
         while !self.ready.is_closing() {
@@ -116,7 +116,7 @@ impl Engine {
             }
         }
         if let Ok(Err(error)) = timeout_at(deadline, self.member.leave()).await {
-            tracing::debug!("leaving the share group: {error}");
+            tracing::debug!("cannot leave the share group: {error}");
         }
     }
 
@@ -132,7 +132,7 @@ impl Engine {
         }
     }
 
-    /// Starts what is due. Returns when to look again at the latest.
+    /// Starts all work that is due, and returns the next wake-up time.
     fn look(&mut self) -> Instant {
         let now = Instant::now();
         if self.beat_at.is_some_and(|at| at <= now) && !self.ready.is_closing() {
@@ -166,8 +166,8 @@ impl Engine {
         times.into_iter().flatten().min().unwrap_or(now)
     }
 
-    /// A leader that hangs keeps its connection open. Its partitions may be led by another broker
-    /// meanwhile, which the cluster says.
+    /// Schedules a metadata refresh when a request is overdue. A hung leader keeps its connection
+    /// open while its partitions may move to another broker.
     fn look_after_overdue(&mut self, now: Instant) {
         let patience = self.config.wait_max + self.cluster.config().metadata_timeout / 2;
         for session in self.sessions.values_mut() {
@@ -178,13 +178,13 @@ impl Engine {
         }
     }
 
-    /// Sends the next request to every leader that has none on its way.
+    /// Sends the next request to every leader that has none in flight.
     fn ask(&mut self, now: Instant) {
         let (asking, ready) = self.ready.demand();
         let wanted = self.appetite.wants(asking, ready, now);
         let leaders = self.sessions.values().filter(|s| !s.wanted.is_empty());
         let wish = Wish {
-            // Any of them may be the one that has records.
+            // Round up, because any one of the leaders may be the one with records.
             records: wanted.div_ceil(leaders.count().max(1)),
             strict: self.config.strict || !self.appetite.is_full(),
             wait: self.config.wait_max,
@@ -282,14 +282,15 @@ impl Engine {
 
     fn well(&mut self) {
         self.well_at = Instant::now();
-        // Else it is asked for leaders that are away without a pause, as long as others answer.
+        // Keep the backoff while a refresh is pending. Otherwise successes at other brokers would
+        // cause back-to-back refreshes for an unavailable leader.
         if self.refresh_at.is_none() && !self.refreshing {
             self.backoff.reset();
         }
     }
 
-    /// Notes what went wrong. Who waits for records is told when it does not pass by itself, or
-    /// when nothing has worked for the call timeout.
+    /// Handles an error. It is reported to waiting callers if it is not retriable, or if no request
+    /// has succeeded for the call timeout.
     fn failed(&mut self, error: Error) {
         let waited = self.well_at.elapsed();
         let may_pass = error.wants_metadata() || error.is_unknown_topic();
@@ -299,7 +300,7 @@ impl Engine {
         if waited > self.cluster.config().call_timeout {
             self.well_at = Instant::now();
             self.ready.fail(Error::Timeout {
-                what: format!("take records of share group {:?}", self.config.group_id),
+                what: format!("acquire records of share group {:?}", self.config.group_id),
                 waited_ms: waited.as_millis() as u64,
                 last: error.to_string(),
             });
@@ -311,7 +312,7 @@ impl Engine {
         self.refresh_at = Some(self.refresh_at.map_or(at, |other| other.min(at)));
     }
 
-    /// Says which partitions are read at which leader.
+    /// Distributes the assigned partitions over the sessions of their leaders.
     fn plan(&mut self) {
         for session in self.sessions.values_mut() {
             session.wanted.clear();

@@ -1,4 +1,4 @@
-//! One request to the leader of some partitions, and what it answers.
+//! Sends one ShareFetch or ShareAcknowledge request to a leader and decodes the response.
 
 use super::config::ShareConfig;
 use super::ledger::{Lot, Place};
@@ -21,12 +21,12 @@ use tidelog_proto_kafka::{
 };
 use uuid::Uuid;
 
-/// From this version on brokers renew locks and count records strictly.
+/// The first version that supports lock renewals and a strict record limit.
 const FIRST_VERSION_WITH_RENEWALS: i16 = 2;
 const RECORD_LIMIT: i8 = 1;
 pub(super) const CLOSE: i32 = -1;
 
-/// Who asks, and as which in the order of its session.
+/// The sender of a request and its share session epoch.
 #[derive(Debug, Clone)]
 pub(super) struct Caller {
     pub group: StrBytes,
@@ -40,13 +40,13 @@ pub(super) enum Ask {
     Fetch(Fetch),
     Acknowledge,
     Renew,
-    /// Ends the session.
+    /// Closes the session.
     Close,
 }
 
 #[derive(Debug)]
 pub(super) struct Fetch {
-    /// What the session has from now on, with the topics' names.
+    /// The session's partitions after this request, with their topic names.
     pub places: BTreeMap<Place, Arc<str>>,
     pub added: BTreeSet<Place>,
     pub forgotten: BTreeSet<Place>,
@@ -57,9 +57,9 @@ pub(super) struct Fetch {
 
 #[derive(Debug, Default)]
 pub(super) struct Told {
-    /// How long a lock lasts.
+    /// The acquisition lock duration.
     pub lock: Duration,
-    /// What came of the acknowledgements, where they were refused.
+    /// The errors of partitions whose acknowledgements were rejected.
     pub refused: BTreeMap<Place, Error>,
     pub handed: Vec<(Place, Result<Handed>)>,
 }
@@ -98,7 +98,7 @@ pub(super) async fn exchange(
 }
 
 /// # Errors
-/// [`Error::Config`] when the broker is too old for what `setting` wants.
+/// [`Error::Config`] if the broker is too old for `setting`.
 fn check_version<R: Request>(
     connection: &Connection,
     wanted: bool,
@@ -109,7 +109,7 @@ fn check_version<R: Request>(
         return Err(Error::Config {
             setting,
             reason: format!(
-                "the broker at {} is too old for it; Apache Kafka can since 4.2",
+                "the broker at {} does not support this; it requires Apache Kafka 4.2 or later",
                 connection.address()
             ),
         });

@@ -1,4 +1,4 @@
-//! A record that is this member's for a while, and what can be said of it.
+//! A record acquired by this member, and the ways to acknowledge it.
 
 use super::config::ErrorHook;
 use super::ledger::{Care, Ledger, Place};
@@ -16,11 +16,11 @@ use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
-/// What the jobs of one share session and the engine have in common.
+/// The state that the jobs of one share session share with the engine.
 #[derive(Debug)]
 pub(super) struct Book {
     pub ledger: Mutex<Ledger>,
-    /// Told when there is something to send.
+    /// Wakes the engine when there is something to send.
     pub wake: Arc<Notify>,
     pub hook: ErrorHook,
 }
@@ -31,24 +31,24 @@ impl Book {
         Book { ledger, wake, hook }
     }
 
-    /// An empty one for the next session.
+    /// Creates empty state for the next session.
     pub(super) fn renewed(&self) -> Book {
         Book::new(self.wake.clone(), self.hook.clone())
     }
 }
 
-/// A record of a share group, handed to this member alone until its lock ends. It is dealt with by
-/// one of [`Job::ack`], [`Job::retry`], [`Job::retry_after`] and [`Job::reject`]; a job that is
-/// dropped without a word is given back, as by `retry`.
+/// A share group record that this member has acquired until its lock expires. Finish it with
+/// [`Job::ack`], [`Job::retry`], [`Job::retry_after`] or [`Job::reject`]. Dropping a job without
+/// any of these releases it, like `retry`.
 ///
-/// Each of them counts from the call on. The [`Acknowledgement`] may be awaited to be sure that the
-/// broker has it, or let go.
+/// Each of these takes effect when called. Await the [`Acknowledgement`] to be sure that the broker
+/// has received it, or drop it.
 #[derive(Debug)]
 pub struct Job {
     record: ConsumerRecord,
     deliveries: u16,
     book: Arc<Book>,
-    /// Where the ledger has it.
+    /// The record's key in the session's in-flight records.
     entry: (Place, i64, u64),
     said: AtomicBool,
 }
@@ -77,41 +77,42 @@ impl Job {
         }
     }
 
-    /// The record itself.
+    /// Returns the record.
     pub fn record(&self) -> &ConsumerRecord {
         &self.record
     }
 
-    /// How often the record was handed out to members of the group, this time included.
+    /// Returns the record's delivery count, including this delivery.
     pub fn deliveries(&self) -> u16 {
         self.deliveries
     }
 
-    /// For how long the record is still this member's. Zero when it no longer is, as when its
-    /// partition got another leader; what is said of it then fails.
+    /// Returns the time until the acquisition lock expires. It is zero once the lock is lost, for
+    /// example after a leader change; acknowledging then fails.
     pub fn time_left(&self) -> Duration {
         let (place, offset, ticket) = self.entry;
         let mut ledger = self.book.ledger.lock();
         ledger.time_left(place, offset, ticket, Instant::now())
     }
 
-    /// It is done, and never comes again.
+    /// Accepts the record, so that it is never redelivered.
     pub fn ack(self) -> Acknowledgement {
         self.say(Word::Accept)
     }
 
-    /// It should be tried again, by whichever member: at once, or after the group's own pause
-    /// (`share.retry.backoff.ms`, which Apache Kafka lacks). When it was tried as often as the group
-    /// allows, it is given up as by [`Job::reject`].
+    /// Releases the record for redelivery to any member, immediately or after the group's
+    /// `share.retry.backoff.ms` (not available in Apache Kafka). A record that has reached the
+    /// group's delivery limit is archived, as by [`Job::reject`].
     pub fn retry(self) -> Acknowledgement {
         self.say(Word::Release)
     }
 
-    /// It should be tried again, but not before `pause` is over. The protocol has no word for that,
-    /// so this consumer keeps the record's lock meanwhile and gives it back then. It comes again
-    /// earlier when the consumer ends or loses the leader, and where locks cannot be renewed
-    /// (Apache Kafka before 4.2, `share.renew.acknowledge.enable`) shortly before its lock would end.
-    /// Until then it counts among the records that the group has in hand.
+    /// Releases the record after `pause`. The protocol has no delayed release, so this consumer
+    /// holds the lock until then, and the record counts as in flight for the group.
+    ///
+    /// The record is redelivered earlier if the consumer closes or loses the leader. If locks
+    /// cannot be renewed (Apache Kafka before 4.2, `share.renew.acknowledge.enable`), it is
+    /// released shortly before its lock would expire.
     pub fn retry_after(self, pause: Duration) {
         self.keep_for(pause);
     }
@@ -124,14 +125,15 @@ impl Job {
         }
     }
 
-    /// It never will work: nobody gets it again. It goes to the group's dead letters if it has such
-    /// a topic.
+    /// Rejects the record, so that it is never redelivered. It is written to the group's
+    /// dead-letter topic, if there is one.
     pub fn reject(self) -> Acknowledgement {
         self.say(Word::Reject)
     }
 
-    /// Gives the lock its full time again. Fails where the broker (Apache Kafka before 4.2) or the
-    /// group (`share.renew.acknowledge.enable`) cannot, which leaves the lock as it is.
+    /// Renews the acquisition lock for its full duration. Fails, leaving the lock unchanged, if the
+    /// broker (Apache Kafka before 4.2) or the group (`share.renew.acknowledge.enable`) does not
+    /// allow renewals.
     pub fn extend(&self) -> Acknowledgement {
         self.say(Word::Renew)
     }
@@ -143,7 +145,7 @@ impl Job {
         self.book.ledger.lock().forget(self.entry);
     }
 
-    /// Says who renews the lock. False when there is none any more.
+    /// Sets how the lock is managed. Returns `false` if the lock is already lost.
     pub(super) fn entrust(&self, care: Care) -> bool {
         let mut ledger = self.book.ledger.lock();
         ledger.entrust(self.entry, care, Instant::now())
@@ -176,11 +178,12 @@ impl Drop for Job {
     }
 }
 
-/// What comes of a word on a [`Job`]. It is sent whether this is awaited or not; when nobody does,
-/// a failure is told to the hook of [`ShareConfig::with_error_hook`](crate::ShareConfig::with_error_hook).
+/// The result of acknowledging a [`Job`]. The acknowledgement is sent whether or not this is
+/// awaited; if it is not, a failure goes to the hook of
+/// [`ShareConfig::with_error_hook`](crate::ShareConfig::with_error_hook).
 ///
-/// Fails with [`Error::LockLost`] when the record was not this member's any more: unless the broker
-/// had taken the word before, it comes again.
+/// Fails with [`Error::LockLost`] if the member no longer held the record. The record is then
+/// redelivered, unless the broker had already applied the acknowledgement.
 #[derive(Debug)]
 pub struct Acknowledgement {
     outcome: oneshot::Receiver<Result<()>>,

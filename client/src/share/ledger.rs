@@ -1,5 +1,5 @@
-//! What a member has of the records of one share session, and what it has said of them. Plain data:
-//! who uses it brings the time, and carries requests and answers.
+//! Tracks the records that a member has acquired in one share session, and their pending
+//! acknowledgements. This is plain data: the caller supplies the time and performs the I/O.
 
 use super::words::{Answer, Queue, Said, Word};
 use crate::error::{Error, ErrorCode, Result};
@@ -9,47 +9,48 @@ use std::time::Duration;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-/// A topic's id and a partition's index.
+/// A topic ID and a partition index.
 pub(super) type Place = (Uuid, i32);
 
-/// So many renewals are refused before anybody believes that the group allows none.
+/// The number of rejected renewals after which the group is assumed to forbid them.
 const REFUSALS_MAX: u32 = 3;
 
-/// One request's worth. A leader takes all of a partition or nothing.
+/// The acknowledgements of one request. A leader applies those of a partition atomically.
 pub(super) type Lot = BTreeMap<Place, Vec<Said>>;
 
-/// Who looks after the lock of a record.
+/// How a record's acquisition lock is managed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Care {
-    /// Who has the record.
+    /// The application renews the lock, if at all.
     Holder,
-    /// The ledger: it renews the lock.
+    /// The lock is renewed automatically.
     Ledger,
-    /// The ledger, until it gives the record back at that time.
+    /// The lock is renewed automatically until this time, when the record is released.
     Until(Instant),
 }
 
 #[derive(Debug)]
 struct Held {
-    /// Another for each delivery, as an offset may come again.
+    /// Unique per delivery, since an offset can be redelivered.
     ticket: u64,
     since: Instant,
     care: Care,
     renewing: bool,
 }
 
-/// Of one partition.
+/// The state of one partition.
 #[derive(Debug, Default)]
 struct Page {
     topic: Arc<str>,
     held: HashMap<i64, Held>,
     words: Queue,
     renewals: Queue,
-    /// Why records were last taken away from the member.
+    /// Why the member last lost this partition's locks.
     lost: Option<String>,
 }
 
-/// Takes out what was said of an earlier delivery: the record has come again since.
+/// Splits acknowledgements into current and stale ones. A stale one refers to an earlier delivery
+/// of a record that has since been redelivered.
 fn sort_out(held: &HashMap<i64, Held>, said: Vec<Said>, renewals: bool) -> (Vec<Said>, Vec<Said>) {
     let mut timely: Vec<Said> = Vec::with_capacity(said.len());
     let mut stale = Vec::new();
@@ -75,14 +76,14 @@ fn sort_out(held: &HashMap<i64, Held>, said: Vec<Said>, renewals: bool) -> (Vec<
 #[derive(Debug)]
 pub(super) struct Ledger {
     pages: BTreeMap<Place, Page>,
-    /// For how long a record is the member's.
+    /// The acquisition lock duration.
     lock: Duration,
     last_ticket: u64,
-    /// Why the session has ended, once it has.
+    /// Why the session ended, once it has.
     over: Option<String>,
-    /// None: the leader takes renewals.
+    /// The number of rejected renewals; `None` once the leader has accepted one.
     refusals: Option<u32>,
-    /// Nothing is renewed unasked.
+    /// Whether automatic renewal is disabled.
     fixed: bool,
 }
 
@@ -104,8 +105,8 @@ impl Ledger {
         }
     }
 
-    /// The record at `offset` is the member's from `now` on. The ledger looks after it until it is
-    /// told otherwise.
+    /// Tracks the record at `offset` as acquired at `now`, with automatic renewal. Returns its
+    /// delivery ID.
     pub(super) fn acquire(
         &mut self,
         topic: &Arc<str>,
@@ -128,7 +129,8 @@ impl Ledger {
         self.last_ticket
     }
 
-    /// Offsets without a record, or whose records cannot be read.
+    /// Queues an acknowledgement for offsets that have no record, or whose records cannot be
+    /// decoded.
     pub(super) fn say_unasked(&mut self, place: Place, (first, last): (i64, i64), word: Word) {
         let page = self.pages.entry(place).or_default();
         page.words.said.push(Said {
@@ -140,7 +142,7 @@ impl Ledger {
         });
     }
 
-    /// False when the record is no longer the member's.
+    /// Sets a record's lock policy. Returns `false` if the member no longer holds the record.
     pub(super) fn entrust(
         &mut self,
         (place, offset, ticket): (Place, i64, u64),
@@ -180,7 +182,7 @@ impl Ledger {
         (held.ticket == ticket).then_some(held)
     }
 
-    /// How long the record is still the member's, as far as it can know.
+    /// The remaining lock time of a record, as far as the member knows.
     pub(super) fn time_left(
         &mut self,
         place: Place,
@@ -195,8 +197,8 @@ impl Ledger {
         })
     }
 
-    /// Takes what the member says of a record, for the next request. `answer` hears what comes of
-    /// it, at once when the member does not have the record any more.
+    /// Queues an acknowledgement for the next request. The result is sent on `reply`, immediately
+    /// if the member no longer holds the record.
     pub(super) fn say(
         &mut self,
         (place, offset, ticket): (Place, i64, u64),
@@ -206,7 +208,7 @@ impl Ledger {
     ) {
         if self.time_left(place, offset, ticket, now).is_zero() {
             if let Some(answer) = answer {
-                // Who has let go of the other end does not want to know.
+                // The caller may have dropped the receiver.
                 let _ = answer.send(Err(self.lost(place, offset)));
             }
             return;
@@ -230,7 +232,7 @@ impl Ledger {
     fn lost(&self, place: Place, offset: i64) -> Error {
         let page = self.pages.get(&place);
         let known = self.over.as_ref().or(page.and_then(|p| p.lost.as_ref()));
-        let reason = known.map_or("its time was over", String::as_str);
+        let reason = known.map_or("the lock expired", String::as_str);
         self.lost_by(place, offset, reason)
     }
 
@@ -244,12 +246,12 @@ impl Ledger {
         }
     }
 
-    /// Whether something waits to be sent, renewals aside.
+    /// Whether any acknowledgements other than renewals are queued.
     pub(super) fn has_words(&self) -> bool {
         self.pages.values().any(|page| !page.words.is_empty())
     }
 
-    /// Whether something waits to be sent for another partition than these.
+    /// Whether acknowledgements are queued for a partition that `these` does not match.
     pub(super) fn has_words_beside(&self, mut these: impl FnMut(&Place) -> bool) -> bool {
         let mut waiting = self.pages.iter().filter(|(_, p)| !p.words.is_empty());
         waiting.any(|(place, _)| !these(place))
@@ -259,7 +261,8 @@ impl Ledger {
         self.pages.values().any(|page| !page.held.is_empty())
     }
 
-    /// What is to be sent next: renewals or the other words, which a request cannot mix.
+    /// Takes the next acknowledgements to send: either renewals or the other types, which cannot
+    /// share a request.
     pub(super) fn take(&mut self, renewals: bool) -> Lot {
         let mut lot = Lot::new();
         let mut late = Vec::new();
@@ -279,7 +282,7 @@ impl Ledger {
             }
         }
         for (place, said) in late {
-            // Who renews a lock and is done before that is sent has missed nothing.
+            // A renewal that became obsolete before it was sent counts as successful.
             let outcome = if renewals {
                 Ok(())
             } else {
@@ -290,7 +293,8 @@ impl Ledger {
         lot
     }
 
-    /// Renews what is half over, and gives back what is due.
+    /// Queues renewals for locks that are half expired, and releases for records whose delay has
+    /// ended.
     pub(super) fn tend(&mut self, now: Instant) {
         let (lock, fixed) = (self.lock, self.fixed);
         for page in self.pages.values_mut() {
@@ -299,7 +303,7 @@ impl Ledger {
                 let half_over = now >= held.since + lock / 2;
                 let (word, ticket) = match held.care {
                     Care::Until(time) if time <= now => (Word::Release, held.ticket),
-                    // The pause ends early rather than with the lock, which may look like a crash.
+                    // Release early rather than let the lock expire, which could look like a crash.
                     Care::Until(_) if fixed && now >= held.since + lock * 3 / 4 => {
                         (Word::Release, held.ticket)
                     }
@@ -328,7 +332,8 @@ impl Ledger {
         }
     }
 
-    /// What came of a partition's part of a lot. Gives back the errors that nobody waits for.
+    /// Applies the result of one partition's acknowledgements. Returns the errors that no caller
+    /// awaits.
     pub(super) fn settle(
         &mut self,
         place: Place,
@@ -352,7 +357,8 @@ impl Ledger {
         };
         let is_state = refused.code() == Some(ErrorCode::INVALID_RECORD_STATE);
         if is_state && lot.len() > 1 && self.over.is_none() {
-            // One lock that was over spoils the others of the partition.
+            // One expired lock fails all acknowledgements of the partition, so retry each half
+            // separately.
             let rest = lot.split_off(lot.len() / 2);
             let page = self.pages.entry(place).or_default();
             let queue = if renews {
@@ -370,7 +376,7 @@ impl Ledger {
             }
             let error = match &refused {
                 refused if refused.is_transient() => {
-                    // Its partition has another leader by now.
+                    // The partition's leader has changed.
                     self.lost_by(place, said.first, &refused.to_string())
                 }
                 _ if is_state && !renews => self.lost(place, said.first),
@@ -391,8 +397,8 @@ impl Ledger {
         }
     }
 
-    /// The group may forbid renewals (`share.renew.acknowledge.enable`), which the leader says in
-    /// the same way as that a lock is over.
+    /// Counts a rejected renewal. The leader returns the same error for an expired lock as for a
+    /// group that forbids renewals (`share.renew.acknowledge.enable`).
     fn count_refusal(&mut self, refused: &Error) {
         if let Some(refusals) = &mut self.refusals {
             *refusals += 1;
@@ -402,7 +408,7 @@ impl Ledger {
         }
     }
 
-    /// Locks are not renewed unasked from now on.
+    /// Disables automatic renewal.
     pub(super) fn stop_renewing(&mut self, why: &Error) {
         self.fixed = true;
         for page in self.pages.values_mut() {
@@ -412,7 +418,7 @@ impl Ledger {
         }
     }
 
-    /// Nothing of the partition is the member's any more: another broker leads it.
+    /// Drops all locks of a partition whose leader has changed.
     pub(super) fn lose(&mut self, place: Place, reason: &str) -> Vec<Error> {
         let Some(page) = self.pages.get_mut(&place) else {
             return Vec::new();
@@ -428,7 +434,7 @@ impl Ledger {
         unheard
     }
 
-    /// The session is over, and with it every lock.
+    /// Ends the session, which drops all locks.
     pub(super) fn end(&mut self, reason: &str) -> Vec<Error> {
         self.over = Some(reason.to_owned());
         let places: Vec<_> = self.pages.keys().copied().collect();
@@ -436,7 +442,7 @@ impl Ledger {
         unheard.collect()
     }
 
-    /// A lot whose answer did not come, or came for a session that is over.
+    /// Fails acknowledgements whose response was lost or belongs to an ended session.
     pub(super) fn settle_lost(&mut self, lot: Lot, reason: &str) -> Vec<Error> {
         let mut unheard = Vec::new();
         for (place, said) in lot {

@@ -5,22 +5,23 @@ use tokio::sync::oneshot;
 
 const PLACE: Place = (Uuid::from_u128(7), 0);
 const LOCK: Duration = Duration::from_secs(10);
-/// The leader's clock of a lock runs before the member hears of it.
+/// The delay between the leader starting a lock and the member learning of it.
 const NEWS: Duration = Duration::from_millis(300);
 const RECORDS: usize = 12;
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Record {
     Free,
-    /// Until then.
+    /// Locked until this time.
     Locked(Instant),
     Done,
 }
 
-/// A leader as the protocol has it: all words of a partition count, or none.
+/// A model leader that applies a partition's acknowledgements atomically, as the protocol
+/// specifies.
 struct Leader {
     records: [Record; RECORDS],
-    /// What it took: offsets and words.
+    /// The applied acknowledgements, as offsets and types.
     took: Vec<(i64, i8)>,
 }
 
@@ -76,7 +77,7 @@ impl Leader {
     }
 }
 
-/// A member that is fed by such a leader, with all that it was ever told.
+/// A member connected to the model leader, with the results that it has received.
 struct Member {
     ledger: Ledger,
     leader: Leader,
@@ -146,7 +147,7 @@ impl Member {
         }
     }
 
-    /// The session ends, and the leader frees what it had locked.
+    /// Ends the session; the leader releases the member's locks.
     fn disconnect(&mut self) {
         if let Some((lot, _)) = self.on_its_way.take() {
             self.answers_lost |= !lot.is_empty();
@@ -167,13 +168,16 @@ impl Member {
         }
     }
 
-    /// Every word has an answer, and it is true.
+    /// Checks that every acknowledgement has a result, and that the result is correct.
     fn judge(mut self) {
         while self.send(true) || self.send(false) {}
         self.receive();
         let mut believed = Vec::new();
         for (offset, word, mut answer) in self.awaited {
-            match answer.try_recv().expect("an answer") {
+            match answer
+                .try_recv()
+                .expect("every acknowledgement has a result")
+            {
                 Ok(()) => believed.push((offset, word)),
                 Err(error) => assert!(
                     matches!(error, Error::LockLost { .. }) || word == Word::Renew as i8,
@@ -181,13 +185,13 @@ impl Member {
                 ),
             }
         }
-        // A renewal that came too late to matter counts as done.
+        // An obsolete renewal counts as successful without reaching the leader.
         believed.retain(|(_, word)| *word != Word::Renew as i8);
         let mut took = self.leader.took;
         took.retain(|(_, word)| *word != Word::Renew as i8);
         for word in &believed {
             let at = took.iter().position(|taken| taken == word);
-            took.swap_remove(at.unwrap_or_else(|| panic!("{word:?} was never taken")));
+            took.swap_remove(at.unwrap_or_else(|| panic!("{word:?} was never applied")));
         }
         assert!(took.is_empty() || self.answers_lost, "{took:?}");
     }
@@ -223,14 +227,16 @@ proptest! {
 fn one_lock_that_is_over_spoils_no_other_word() {
     let mut member = Member::new();
     member.fetch(8);
-    // The leader has freed one of them, which the member cannot know.
+    // The leader has released one record without the member's knowledge.
     member.leader.records[5] = Record::Free;
     for _ in 0..8 {
         member.say(0, Word::Accept);
     }
     while member.send(false) {}
     let answers = member.awaited.iter_mut().map(|(offset, _, answer)| {
-        let answer = answer.try_recv().expect("an answer");
+        let answer = answer
+            .try_recv()
+            .expect("every acknowledgement has a result");
         (*offset, answer.is_ok())
     });
     let mut answers: Vec<_> = answers.collect();
@@ -270,7 +276,7 @@ fn locks_are_renewed_when_half_over_and_given_back_when_due() {
     assert!(member.leader.took.contains(&(1, Word::Release as i8)));
 }
 
-/// Asking again and again would only delay what is said of the records.
+/// Retrying renewals indefinitely would only delay the acknowledgements.
 #[test]
 fn a_group_that_forbids_renewals_is_believed_after_a_few() {
     let mut ledger = Ledger::new();

@@ -1,4 +1,4 @@
-//! The membership in a share group: heartbeats to its coordinator, which says what to read.
+//! Share group membership: heartbeats to the coordinator, which returns the assignment.
 
 use crate::cluster::{Cluster, Lane};
 use crate::error::{Error, ErrorCode, Result};
@@ -14,24 +14,24 @@ use uuid::Uuid;
 const JOIN: i32 = 0;
 const LEAVE: i32 = -1;
 
-/// Topics by id, with partitions.
+/// The assigned partitions, by topic ID.
 pub(super) type Assignment = Vec<(Uuid, Vec<i32>)>;
 
 #[derive(Debug)]
 pub(super) struct Member {
     coordinator: Coordinator,
-    /// Chosen by the client, and the same in share sessions.
+    /// The member ID, chosen by the client and also used in share sessions.
     pub id: StrBytes,
     topics: Vec<String>,
     epoch: i32,
-    /// Between heartbeats.
+    /// The heartbeat interval.
     interval: Duration,
-    /// The same while there is nothing to read: a group prepares partitions when somebody comes, and
-    /// tells with the next heartbeat.
+    /// The shorter interval while nothing is assigned. The group initializes partitions when a
+    /// member joins, and assigns them in a later heartbeat.
     early: Duration,
 }
 
-/// After the first heartbeat; doubled each time.
+/// The initial value of the shorter interval, which doubles each time.
 const EARLY: Duration = Duration::from_millis(100);
 
 impl Member {
@@ -54,7 +54,7 @@ impl Member {
         &self.topics
     }
 
-    /// The next heartbeat.
+    /// Sends the next heartbeat.
     pub(super) fn beat(
         &self,
     ) -> impl Future<Output = Result<ShareGroupHeartbeatResponse>> + Send + 'static {
@@ -64,7 +64,7 @@ impl Member {
         send(self.coordinator.clone(), request)
     }
 
-    /// Tells the group that the member goes, so that nobody waits for it.
+    /// Leaves the group, so that it need not wait for the session timeout.
     pub(super) fn leave(
         &self,
     ) -> impl Future<Output = Result<ShareGroupHeartbeatResponse>> + Send + 'static {
@@ -80,7 +80,7 @@ impl Member {
             .with_subscribed_topic_names(None)
     }
 
-    /// The pause before the next heartbeat.
+    /// Returns the delay before the next heartbeat.
     pub(super) fn pause(&mut self, has_partitions: bool) -> Duration {
         if has_partitions {
             self.early = EARLY;
@@ -91,7 +91,7 @@ impl Member {
         pause
     }
 
-    /// What to read from now on, if that changes.
+    /// Applies a heartbeat response and returns the new assignment, if it changed.
     pub(super) fn learn(&mut self, response: ShareGroupHeartbeatResponse) -> Option<Assignment> {
         self.epoch = response.member_epoch;
         let interval = u64::try_from(response.heartbeat_interval_ms).unwrap_or(0);
@@ -102,7 +102,7 @@ impl Member {
         Some(topics.map(|t| (t.topic_id, t.partitions)).collect())
     }
 
-    /// True when the member should join anew at once.
+    /// Handles a heartbeat error. Returns `true` if the member should rejoin immediately.
     pub(super) fn trouble(&mut self, error: &Error) -> bool {
         self.coordinator.learn(error);
         let forgotten = matches!(

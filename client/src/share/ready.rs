@@ -1,4 +1,4 @@
-//! The records that wait for somebody to take them, and those who wait for records.
+//! The queue of fetched jobs, and the callers that wait for them.
 
 use super::job::Job;
 use super::ledger::Care;
@@ -9,13 +9,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::Notify;
 
-/// Shared by the engine and those who take jobs.
+/// Shared by the engine and the callers that take jobs.
 #[derive(Debug, Default)]
 pub(super) struct Ready {
     state: Mutex<State>,
-    /// Told when there is something to take.
+    /// Notified when a job or an error is available.
     came: Notify,
-    /// The engine should look.
+    /// Wakes the engine.
     pub wake: Arc<Notify>,
     closing: AtomicBool,
 }
@@ -23,20 +23,21 @@ pub(super) struct Ready {
 #[derive(Debug, Default)]
 struct State {
     jobs: VecDeque<Job>,
-    /// How many jobs are waited for. Who gets one stops asking at the same moment: else one more
-    /// would be fetched, which may be given back in vain and has lost a try.
+    /// The number of jobs that callers are waiting for. It is decremented atomically with taking a
+    /// job; otherwise an extra record could be fetched and released unused, wasting a delivery
+    /// attempt.
     asking: usize,
-    /// Why none come.
+    /// The error to report to the next caller.
     failure: Option<Error>,
     over: bool,
 }
 
-/// Somebody waits for so many jobs until this is dropped.
+/// Registers a caller's demand for this many jobs until it is dropped.
 #[derive(Debug)]
 struct Asking<'a>(&'a Ready, usize);
 
 impl Asking<'_> {
-    /// Ends it for who has the state already.
+    /// Withdraws the demand while the state is already locked.
     fn end(mut self, state: &mut State) {
         state.asking -= std::mem::take(&mut self.1);
     }
@@ -51,7 +52,7 @@ impl Drop for Asking<'_> {
 }
 
 impl Ready {
-    /// The next job, for who could take `count` of them. Dropping the future loses nothing.
+    /// Waits for the next job, for a caller with capacity for `count` jobs. Cancel safe.
     pub(super) async fn next(&self, count: usize) -> Result<Job> {
         let mut asking = None;
         loop {
@@ -79,7 +80,7 @@ impl Ready {
             }
             let job = state.jobs.pop_front()?;
             let left = state.jobs.len();
-            // One whose lock was lost meanwhile comes again.
+            // Skip a job whose lock has been lost; its record is redelivered.
             if job.entrust(Care::Holder) {
                 if let Some(asking) = asking.take() {
                     asking.end(&mut state);
@@ -105,13 +106,13 @@ impl Ready {
         }
     }
 
-    /// Tells who asks next why nothing comes.
+    /// Reports an error to the next caller.
     pub(super) fn fail(&self, error: Error) {
         self.state.lock().failure = Some(error);
         self.came.notify_one();
     }
 
-    /// How many jobs are waited for, and how many lie here.
+    /// Returns the number of jobs that callers are waiting for, and the number queued.
     pub(super) fn demand(&self) -> (usize, usize) {
         let state = self.state.lock();
         (state.asking, state.jobs.len())
@@ -133,7 +134,7 @@ impl Ready {
         jobs.into_iter().for_each(Job::leave_to_session);
     }
 
-    /// Nothing will come any more.
+    /// Marks the queue as finished.
     pub(super) fn end(&self) {
         self.state.lock().over = true;
         self.came.notify_waiters();
@@ -179,7 +180,7 @@ mod tests {
         ready.put(vec![job()]);
         assert_eq!(ready.demand(), (3, 1));
         let taken = ready.take(&mut asking);
-        // The engine may look at this moment, before the one who asked goes on.
+        // The engine may read the demand at this point, before the caller resumes.
         assert_eq!(ready.demand(), (0, 0));
         assert!(taken.is_some_and(|job| job.is_ok()) && asking.is_none());
     }

@@ -1,4 +1,5 @@
-//! The records of an answer that are this member's, and what to say of the other offsets.
+//! Extracts the acquired records from a ShareFetch response, and decides how to acknowledge
+//! acquired offsets that yield no record.
 
 use super::words::Word;
 use crate::batch::{FetchedBatch, split_batches};
@@ -8,17 +9,18 @@ use crate::topic_partition::TopicPartition;
 use bytes::Bytes;
 use tidelog_proto_kafka::share_fetch::AcquiredRecords;
 
-/// Compressed bytes from which on decompression leaves the async workers.
+/// Compressed data of at least this size is decompressed on a blocking thread.
 const READ_INLINE_BYTES_MAX: usize = 16 << 10;
 
-/// What one partition's answer comes to.
+/// The decoded response for one partition.
 #[derive(Debug, Default)]
 pub(super) struct Handed {
-    /// With how often each was handed out.
+    /// The acquired records, each with its delivery count.
     pub records: Vec<(ConsumerRecord, u16)>,
-    /// Offsets without a record, and such as could not be read, with what to say of them.
+    /// The offset ranges that have no record or could not be decoded, each with its acknowledgement
+    /// type.
     pub others: Vec<((i64, i64), Word)>,
-    /// Why some could not be read.
+    /// Why some records could not be decoded.
     pub error: Option<Error>,
 }
 
@@ -65,7 +67,7 @@ fn hand_over(
     mut problem: Option<Error>,
 ) -> Handed {
     let mut records = Vec::new();
-    // What is not read is no gap: it is given back, not given up.
+    // Undecodable offsets are not gaps: they are released, not archived.
     let mut unread = Vec::new();
     let mut end = acquired.first().map_or(0, |range| range.first_offset);
     for batch in batches {
@@ -99,7 +101,7 @@ fn hand_over(
 }
 
 impl Handed {
-    /// Notes offsets without a record, the last one included.
+    /// Records an inclusive range of offsets that yielded no record.
     fn missing(&mut self, (mut first, last): (i64, i64), unread: &[(i64, i64)]) {
         for &(from, to) in unread {
             if first > last {
@@ -127,7 +129,7 @@ mod tests {
     use crate::batch::HEADER_BYTES;
     use crate::mock;
 
-    /// Batches of one record, at these offsets.
+    /// Builds single-record batches at these offsets.
     fn batches(offsets: &[u8]) -> Vec<u8> {
         let batches = offsets.iter().flat_map(|&offset| {
             let mut batch = mock::batch("v").to_vec();
@@ -168,7 +170,7 @@ mod tests {
         assert!(handed.error.is_none());
     }
 
-    /// Else a damaged answer would archive records that nobody has seen.
+    /// Otherwise a corrupt response would archive records that no consumer has seen.
     #[tokio::test]
     async fn what_cannot_be_read_is_given_back() {
         let mut bytes = batches(&[0, 2, 3]);

@@ -1,7 +1,7 @@
-//! The share session with one leader: which request comes next, and what its answer changes.
+//! The share session with one leader: chooses the next request and applies its response.
 //!
-//! A session is a row of numbered requests, one at a time, and the member's locks at that leader
-//! stand and fall with it.
+//! A session is a sequence of requests numbered by epoch, sent one at a time. The member's locks at
+//! that leader are lost when the session ends.
 
 use super::exchange::{Ask, CLOSE, Done, Fetch, Told};
 use super::job::{Book, Job};
@@ -12,44 +12,44 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A leader answers in order: what is said of records in hand waits no longer than this behind a
-/// fetch that finds nothing.
+/// The maximum fetch wait while records are acquired. A leader responds in order, so
+/// acknowledgements would otherwise queue behind an empty long poll.
 const WAIT_WITH_RECORDS_IN_HAND: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
 pub(super) struct Session {
     pub book: Arc<Book>,
-    /// Partitions to read at this leader, with their topics' names.
+    /// The partitions to read from this leader, with their topic names.
     pub wanted: BTreeMap<Place, Arc<str>>,
-    /// Those that the leader has in the session.
+    /// The partitions that the leader has in the session.
     known: BTreeSet<Place>,
-    /// Of the next request; 0 opens a session.
+    /// The epoch of the next request; 0 opens a session.
     epoch: i32,
-    /// Since when a request is on its way.
+    /// When the in-flight request was sent, if there is one.
     pub busy: Option<Instant>,
-    /// The one on its way is late.
+    /// Whether the in-flight request is overdue.
     pub late: bool,
 }
 
-/// What to ask for.
+/// The parameters of the next fetch.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Wish {
     pub records: usize,
     pub strict: bool,
     pub wait: Duration,
-    /// The member goes.
+    /// Whether the consumer is closing.
     pub closing: bool,
 }
 
-/// What came of a request.
+/// The effects of a completed request.
 #[derive(Debug, Default)]
 pub(super) struct Outcome {
     pub jobs: Vec<Job>,
-    /// Partitions that cannot be read here.
+    /// The partitions that failed at this leader.
     pub troubles: Vec<(Place, Error)>,
-    /// Of records that cannot be read.
+    /// The errors of undecodable records.
     pub damages: Vec<Error>,
-    /// Of the request as a whole.
+    /// The error of the request as a whole.
     pub failure: Option<Error>,
 }
 
@@ -65,12 +65,12 @@ impl Session {
         }
     }
 
-    /// Nothing is left to do with this leader.
+    /// Whether the session is closed and no longer needed.
     pub(super) fn is_over(&self) -> bool {
         self.busy.is_none() && self.epoch == 0 && self.wanted.is_empty()
     }
 
-    /// The next request with its epoch, if there is anything to ask or to say.
+    /// Returns the next request and its epoch, if there is anything to fetch or acknowledge.
     pub(super) fn next(&mut self, wish: Wish, now: Instant) -> Option<(i32, Ask, Lot)> {
         if self.busy.is_some() {
             return None;
@@ -90,7 +90,7 @@ impl Session {
             if !renewals.is_empty() {
                 return Some((self.epoch, Ask::Renew, renewals));
             }
-            // In a fetch it would add the partition to the session.
+            // In a fetch, such an acknowledgement would add its partition to the session.
             let alone = ledger.has_words_beside(|place| self.wanted.contains_key(place));
             if alone || (!fetches && ledger.has_words()) {
                 let lot = ledger.take(false);
@@ -126,12 +126,12 @@ impl Session {
         Some((self.epoch, Ask::Fetch(fetch), lot))
     }
 
-    /// Takes the answer to the request that was on its way.
+    /// Applies the response to the in-flight request.
     pub(super) fn done(&mut self, done: Done, now: Instant) -> Outcome {
         self.busy = None;
         let is_close = matches!(done.ask, Ask::Close);
         match done.told {
-            // It was not sent: the broker is too old for it.
+            // The request was not sent, because the broker is too old for it.
             Err(error @ (Error::Config { .. } | Error::Unsupported { .. })) => {
                 self.refuse(done.lot, &error, now);
                 Outcome {
@@ -142,7 +142,7 @@ impl Session {
             Err(error) => {
                 self.end(done.lot, &error.to_string());
                 Outcome {
-                    // Whoever closes a session does not mind that it is gone.
+                    // An error does not matter when the session is being closed anyway.
                     failure: (!is_close).then_some(error),
                     ..Outcome::default()
                 }
@@ -172,7 +172,7 @@ impl Session {
         self.book.hook.tell(unheard);
     }
 
-    /// The next request opens another session, and all that the member had here is lost.
+    /// Ends the session and drops its locks. The next request opens a new one.
     fn end(&mut self, lot: Lot, reason: &str) {
         let mut ledger = self.book.ledger.lock();
         let mut unheard = ledger.settle_lost(lot, reason);

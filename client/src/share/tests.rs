@@ -20,7 +20,7 @@ use tokio::sync::Notify;
 use tokio::time::timeout;
 use uuid::Uuid;
 
-/// Long enough for anything here, on a busy machine.
+/// Long enough for any test here, even on a busy machine.
 const LIMIT: Duration = Duration::from_secs(20);
 const TOPIC: Uuid = Uuid::from_u128(7);
 
@@ -33,10 +33,10 @@ enum State {
     Rejected,
 }
 
-/// A share group of one member, in one partition.
+/// A mock share group with one member and one partition.
 #[derive(Debug)]
 struct Queue {
-    /// With how often each was handed out.
+    /// Each record's state and delivery count.
     records: Vec<(State, i16)>,
     leader: i32,
     epoch: i32,
@@ -44,7 +44,7 @@ struct Queue {
     renewals: usize,
     /// The offsets that were released explicitly.
     released: Vec<i64>,
-    /// What the next request is refused with.
+    /// The error to return for the next request.
     refuses: Option<ErrorCode>,
     has_left: bool,
 }
@@ -97,7 +97,7 @@ impl Queue {
             ))
     }
 
-    /// Checks the number of a request, and refuses it if that is wished.
+    /// Validates a request's session epoch and injects the configured error, if any.
     fn open(&mut self, epoch: i32) -> i16 {
         if epoch <= 0 || self.refuses.is_some() {
             let locked = self.records.iter_mut().filter(|(s, _)| *s == State::Locked);
@@ -234,7 +234,7 @@ async fn next(consumer: &ShareConsumer) -> Job {
 #[tokio::test(start_paused = true)]
 async fn closing_releases_only_the_jobs_that_the_application_took() {
     let (consumer, queue, _) = consumer(Queue::new(200)).await;
-    // A quick consumer prefetches.
+    // A fast consumer prefetches.
     for _ in 0..40 {
         drop(next(&consumer).await.ack());
     }
@@ -266,7 +266,7 @@ async fn each_word_on_a_job_arrives() {
             job.ack().await.unwrap();
             break;
         }
-        // Dropped without a word: it comes again.
+        // Dropping the job without an acknowledgement releases it.
     }
     next(&consumer).await.ack().await.unwrap();
     consumer.close().await;
@@ -291,7 +291,7 @@ async fn a_job_waits_here_until_it_should_be_tried_again() {
     next(&consumer).await.retry_after(pause);
     let job = next(&consumer).await;
     assert!(began.elapsed() >= pause && job.deliveries() == 2);
-    assert!(queue.lock().renewals > 1, "the lock was kept meanwhile");
+    assert!(queue.lock().renewals > 1, "the lock was renewed meanwhile");
 }
 
 #[tokio::test(start_paused = true)]
@@ -306,7 +306,11 @@ async fn when_the_leader_forgets_the_session_the_jobs_in_hand_are_lost_and_come_
     );
     assert!(second.time_left().is_zero());
     drop(second.ack());
-    assert_eq!(errors.lock().len(), 1, "nobody awaited it");
+    assert_eq!(
+        errors.lock().len(),
+        1,
+        "the unawaited failure reaches the hook"
+    );
     for _ in 0..2 {
         let job = next(&consumer).await;
         assert_eq!(job.deliveries(), 2);
@@ -352,14 +356,14 @@ async fn a_worker_handles_every_job_whatever_its_handlers_do() {
             tokio::task::yield_now().await;
             running.lock().0 -= 1;
             match (job.offset % 5, job.deliveries()) {
-                (1, 1) => panic!("a handler may"),
-                (2, 1) => Err("a handler may fail"),
+                (1, 1) => panic!("simulated handler panic"),
+                (2, 1) => Err("simulated handler error"),
                 (3, 1) => Ok(Verdict::RetryAfter(Duration::from_millis(1))),
                 _ => Ok(Verdict::Done),
             }
         }
     });
-    // What the last handlers say arrives after they have ended.
+    // The last handlers' acknowledgements arrive after the handlers have ended.
     let nearly_done = async {
         while JOBS - queue.lock().count(State::Done) > 2 * AT_ONCE {
             tokio::time::sleep(Duration::from_millis(1)).await;
@@ -399,11 +403,14 @@ async fn a_worker_that_stops_gives_back_what_is_not_done_in_time() {
         .unwrap();
     let queue = queue.lock();
     assert_eq!(queue.records[0].0, State::Free);
-    assert!(queue.renewals > 1, "its lock was kept while it ran");
+    assert!(
+        queue.renewals > 1,
+        "the lock was renewed while the handler ran"
+    );
     assert_eq!(queue.count(State::Locked), 0);
 }
 
-/// What no retry mends ends the worker, and a caller is told.
+/// A non-retriable error stops the worker and is returned to the caller.
 #[tokio::test(start_paused = true)]
 async fn a_group_that_is_closed_to_the_client_is_an_error() {
     for _ in 0..2 {

@@ -1,4 +1,4 @@
-//! What a member says of its records, until the leader has heard it.
+//! Acknowledgements that the leader has not confirmed yet.
 
 use crate::error::{Error, Result};
 use tidelog_proto_kafka::share_fetch::AcknowledgementBatch;
@@ -6,7 +6,7 @@ use tokio::sync::oneshot;
 
 pub(super) type Answer = oneshot::Sender<Result<()>>;
 
-/// What can be said of a record, by Kafka's numbers.
+/// An acknowledgement type, with Kafka's codes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Word {
     /// There is no record with this offset.
@@ -17,19 +17,19 @@ pub(super) enum Word {
     Renew = 4,
 }
 
-/// What was said of the offsets from `first` to `last`.
+/// An acknowledgement of the offsets from `first` to `last`, inclusive.
 #[derive(Debug)]
 pub(super) struct Said {
     pub first: i64,
     pub last: i64,
     pub word: Word,
-    /// Of the delivery it is about; 0: of none.
+    /// The delivery that this acknowledges, or 0 for none.
     pub ticket: u64,
     pub answer: Option<Answer>,
 }
 
 impl Said {
-    /// Tells who waits. Gives back an error that they do not wait for any more.
+    /// Sends the result to the waiting caller. Returns the error if the caller has stopped waiting.
     pub(super) fn answer(self, with: Result<()>) -> Option<Error> {
         let unheard = match self.answer {
             Some(answer) => answer.send(with).err()?,
@@ -39,11 +39,11 @@ impl Said {
     }
 }
 
-/// What waits to be sent.
+/// Acknowledgements waiting to be sent.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     pub said: Vec<Said>,
-    /// Parts of what was refused, each to be sent without the others.
+    /// Parts of a rejected set of acknowledgements, each to be retried separately.
     pub parts: Vec<Vec<Said>>,
 }
 
@@ -68,7 +68,7 @@ impl Queue {
     }
 }
 
-/// As ranges in the order of offsets, as the protocol wants them.
+/// Merges acknowledgements into ranges in offset order, as the protocol requires.
 pub(super) fn ranges(lot: &[Said]) -> Vec<AcknowledgementBatch> {
     let mut ranges: Vec<AcknowledgementBatch> = Vec::new();
     for said in lot {

@@ -1,4 +1,4 @@
-//! The loop around handlers: several at once, each job with its lock kept until it is dealt with.
+//! Runs handlers concurrently, renewing each job's lock until its handler finishes.
 
 use super::job::Job;
 use super::ledger::Care;
@@ -12,8 +12,8 @@ use std::time::Duration;
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, timeout_at};
 
-/// What a handler says of its [`Job`]. `Ok(())` and `Ok(verdict)` become one, and an error means
-/// [`Verdict::Retry`], so that a handler may end with `?`.
+/// A handler's decision on its [`Job`]. `Ok(())` and `Ok(verdict)` convert to a verdict, and an
+/// error converts to [`Verdict::Retry`], so that handlers can use `?`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
     /// As [`Job::ack`].
@@ -37,24 +37,25 @@ impl<T: Into<Verdict>, E: Display> From<Result<T, E>> for Verdict {
         match handled {
             Ok(verdict) => verdict.into(),
             Err(error) => {
-                tracing::warn!("a job failed, and is tried again: {error}");
+                tracing::warn!("a job failed and will be retried: {error}");
                 Verdict::Retry
             }
         }
     }
 }
 
-/// Hands jobs to a handler, several at once, each in a task of its own.
+/// Runs a handler on jobs concurrently, each in its own task.
 ///
-/// Locks are renewed for as long as a handler runs. One that fails, panics or is stopped gives its
-/// job back. No more jobs are taken than are handled, and a few ahead when that goes quickly.
+/// Locks are renewed while a handler runs. If a handler fails, panics or is cancelled, its job is
+/// released. The worker acquires only as many jobs as it can handle, plus a few prefetched ones if
+/// handlers are fast.
 ///
 /// ```no_run
 /// # async fn example() -> tidelog_client::Result<()> {
 /// use tidelog_client::{ClientConfig, ShareConfig, ShareConsumer, Worker};
 ///
 /// let cluster = ClientConfig::new("localhost:9092");
-/// let consumer = ShareConsumer::new(cluster, ShareConfig::new("mailers"), ["letters"]).await?;
+/// let consumer = ShareConsumer::new(cluster, ShareConfig::new("mailers"), ["emails"]).await?;
 /// let worker = Worker::new(consumer, 16, |job| async move { send(&job).await });
 /// worker.run_until(tokio::signal::ctrl_c()).await
 /// # }
@@ -73,7 +74,7 @@ where
     H: Fn(Arc<Job>) -> F,
     F: Future<Output: Into<Verdict>> + Send + 'static,
 {
-    /// Handles `at_once` jobs of `consumer` at the same time, at least 1.
+    /// Creates a worker that handles up to `concurrency` jobs at a time, at least 1.
     pub fn new(consumer: ShareConsumer, at_once: usize, handler: H) -> Worker<H> {
         Worker {
             consumer,
@@ -83,21 +84,20 @@ where
         }
     }
 
-    /// How long handlers may go on once the worker is to stop; then they are dropped where they
-    /// wait, and their jobs given back. 30 seconds unless told otherwise.
+    /// Sets how long handlers may keep running after a stop request. They are then cancelled and
+    /// their jobs released. The default is 30 seconds.
     #[must_use]
     pub fn with_grace(mut self, grace: Duration) -> Worker<H> {
         self.grace = grace;
         self
     }
 
-    /// Runs until `stop` is ready, then takes no more jobs, lets the handlers finish, and leaves
-    /// the group. When the future is dropped instead, the handlers are too, and their jobs given
-    /// back.
+    /// Runs until `stop` completes, then stops taking jobs, lets the handlers finish and leaves the
+    /// group. Dropping the future instead cancels the handlers and releases their jobs.
     ///
     /// # Errors
-    /// What will not pass, such as a group that is closed to the client; the worker has stopped in
-    /// the same way then. What passes, and records that cannot be read, are told to the hook of
+    /// Fails on a non-retriable error, such as a group authorization failure, after shutting down
+    /// in the same way. Retriable errors and undecodable records go to the hook of
     /// [`ShareConfig::with_error_hook`](crate::ShareConfig::with_error_hook).
     pub async fn run_until(self, stop: impl Future) -> Result<()> {
         let mut running = JoinSet::new();
@@ -109,7 +109,7 @@ where
         while let Ok(Some(joined)) = timeout_at(deadline, running.join_next()).await {
             tell(joined);
         }
-        // Who is dropped gives its job back.
+        // Cancelling a handler releases its job.
         running.shutdown().await;
         self.consumer.close().await;
         ended
@@ -154,13 +154,13 @@ where
     }
 }
 
-/// Whether the worker goes on after it.
+/// Whether the worker continues after this error.
 fn passes(error: &Error) -> bool {
     error.is_transient() || matches!(error, Error::Timeout { .. } | Error::DamagedBatch { .. })
 }
 
 fn tell(joined: Result<(), JoinError>) {
     if let Err(error) = joined {
-        tracing::warn!("a handler ended early, and its job is given back: {error}");
+        tracing::warn!("a handler panicked or was cancelled; its job is released: {error}");
     }
 }
