@@ -1,7 +1,7 @@
-//! Entries made durable by the journal, one sync at a time: alone, and as many as wait for a sync
+//! Benchmarks journal appends, one sync at a time: a single entry, and as many as share a sync
 //! under load.
 //!
-//! `cargo bench -p tidelog-storage --bench journal`: writes to the disk of the target folder.
+//! `cargo bench -p tidelog-storage --bench journal` writes to the disk of the target directory.
 
 use bytes::Bytes;
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
@@ -13,7 +13,7 @@ use tidelog_storage::journal::{Checkpointer, EntryRecord, Journal, JournalConfig
 
 const GROUPS: u64 = 6;
 
-/// Nothing is kept: full files are recycled at once.
+/// Keeps nothing, so full files are recycled immediately.
 struct Forgetful;
 
 impl Checkpointer for Forgetful {
@@ -27,7 +27,7 @@ impl Checkpointer for Forgetful {
 }
 
 fn append(criterion: &mut Criterion) {
-    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder");
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a temp dir");
     let config = JournalConfig {
         dir: dir.path().to_owned(),
         ..JournalConfig::default()

@@ -1,7 +1,7 @@
-//! One partition's log: committed batches applied, an offset found through the sparse index, a
-//! read.
+//! Benchmarks one partition log: applying committed batches, offset lookup in the sparse index, and
+//! reads.
 //!
-//! `cargo bench -p tidelog-storage --bench log`: writes to the disk of the target folder.
+//! `cargo bench -p tidelog-storage --bench log` writes to the disk of the target directory.
 
 use bytes::Bytes;
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
@@ -15,7 +15,7 @@ const TIMESTAMP_MS: i64 = 1_700_000_000_000;
 const RECORD_BYTES: usize = 1000;
 
 fn new_log() -> (TempDir, PartitionLog) {
-    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder");
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a temp dir");
     let log = PartitionLog::open(dir.path(), [1; 16], LogConfig::default(), None);
     (dir, log.expect("a log"))
 }
@@ -35,7 +35,7 @@ fn batch(records: usize) -> AppendBatch {
     }
 }
 
-/// What `StateMachine::apply` gives at a time.
+/// Appends runs of the sizes that the state machine applies in one step.
 fn apply(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("apply");
     for (batches, records) in [(1, 1), (64, 1), (64, 16)] {
@@ -47,7 +47,7 @@ fn apply(criterion: &mut Criterion) {
             bencher.iter_batched_ref(
                 || {
                     let (dir, log) = new_log();
-                    // The segment's file is made with the first write.
+                    // The first write creates the segment file.
                     log.append(&run).expect("applied");
                     (dir, log)
                 },
@@ -68,7 +68,7 @@ fn filled() -> (TempDir, PartitionLog) {
     (dir, log)
 }
 
-/// A reader that comes with any offset: the index, the scan from there, and one batch.
+/// A read at an arbitrary offset: the index lookup, the scan from there, and one batch.
 fn lookup(criterion: &mut Criterion) {
     let (_dir, log) = filled();
     let end = log.log_end_offset();

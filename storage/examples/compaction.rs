@@ -1,5 +1,5 @@
-//! Measures compaction: updates of 100 bytes over a number of keys, written as a producer's batches
-//! of 16 KiB would be, then compacted in one go.
+//! Measures compaction: 100-byte updates over a number of keys are written in 16 KiB producer
+//! batches, then compacted in one run.
 //!
 //! `cargo run --release -p tidelog-storage --example compaction -- DIR GIGABYTES [KEYS]
 //! [MEMORY_MIB]`
@@ -51,8 +51,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let seconds = began.elapsed().as_secs_f64();
     println!("{report:?}");
     println!(
-        "{seconds:.1} s, {:.1} CPU-s, {} rounds: {:.0} MB/s and {:.0} records/s of what was there, \
-         {:.0} MB/s read; {} bytes left, {} records; {:.0} MiB at most beyond {:.0} before",
+        "{seconds:.1} s, {:.1} CPU-s, {} rounds: {:.0} MB/s and {:.0} records/s of input, \
+         {:.0} MB/s read; {} bytes left, {} records; peak memory {:.0} MiB above the initial \
+         {:.0}",
         cpu_seconds() - cpu,
         report.rounds,
         before as f64 / 1e6 / seconds,
@@ -110,7 +111,7 @@ fn anonymous_kib() -> f64 {
     status_kib("RssAnon:")
 }
 
-/// Highest resident size of the whole run; filling holds less than compaction.
+/// Peak resident size of the whole run. Filling the log uses less than compacting it.
 fn peak_kib() -> f64 {
     status_kib("VmHWM:") - status_kib("RssFile:")
 }

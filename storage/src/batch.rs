@@ -1,7 +1,8 @@
-//! Kafka's record batch, version 2: header, checks, and a walk over the records.
+//! Kafka's record batch, version 2: the header, validation, and iteration over the records.
 //!
-//! Layout as in Kafka's `DefaultRecordBatch`. The checksum covers everything from the attributes
-//! on; base offset and leader epoch lie before it, so a broker may set them without touching it.
+//! The layout is that of Kafka's `DefaultRecordBatch`. The checksum covers everything from the
+//! attributes on. The base offset and leader epoch precede it, so a broker can set them without
+//! recomputing it.
 
 mod builder;
 mod control;
@@ -20,7 +21,7 @@ use stream::RecordStream;
 pub const HEADER_BYTES: usize = 61;
 /// Bytes before the part that `batch_length` counts.
 pub const LENGTH_PREFIX_BYTES: usize = 12;
-/// Bytes before the part that the checksum covers, the checksum among them.
+/// Bytes before the part that the checksum covers, including the checksum itself.
 pub const UNCHECKED_BYTES: usize = 21;
 const CRC_START: usize = UNCHECKED_BYTES;
 /// Smallest possible record: length, attributes, two deltas, two lengths and a header count.
@@ -33,10 +34,10 @@ const ATTRIBUTE_LOG_APPEND_TIME: i16 = 0x08;
 const ATTRIBUTE_TRANSACTIONAL: i16 = 0x10;
 const ATTRIBUTE_CONTROL: i16 = 0x20;
 const ATTRIBUTE_DELETE_HORIZON: i16 = 0x40;
-/// Tidelog's own; others take no notice of it.
+/// A Tidelog extension, which other implementations ignore.
 const ATTRIBUTE_FOR_ONE_GROUP: i16 = 0x100;
 
-/// Why bytes are not an acceptable batch; each maps to one Kafka error code.
+/// Why a batch is rejected. Each variant maps to one Kafka error code.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
     /// `CORRUPT_MESSAGE`
@@ -87,7 +88,8 @@ fn array<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
 }
 
 impl BatchHeader {
-    /// Reads the header; checks only that it is there and of magic 2, and that the length is sane.
+    /// Parses the header. Checks only that it is complete, that the magic is 2 and that the length
+    /// is plausible.
     ///
     /// # Errors
     /// [`BatchError::Corrupt`] or [`BatchError::Magic`].
@@ -151,19 +153,20 @@ impl BatchHeader {
         self.attributes & ATTRIBUTE_CONTROL != 0
     }
 
-    /// Whether the records are for one share group only: dead letters that were brought back. Their
-    /// headers say for which.
+    /// Whether the records are for one share group only, as redriven dead letters are. Their
+    /// headers name the group.
     pub fn is_for_one_group(&self) -> bool {
         self.attributes & ATTRIBUTE_FOR_ONE_GROUP != 0
     }
 
-    /// When compaction may drop the batch's tombstones, if it has looked at them once (KIP-534). It
-    /// then stands where the base timestamp was.
+    /// The time after which compaction may drop the batch's tombstones, set by the first compaction
+    /// that sees them (KIP-534). It is stored in the base timestamp field.
     pub fn delete_horizon_ms(&self) -> Option<i64> {
         (self.attributes & ATTRIBUTE_DELETE_HORIZON != 0).then_some(self.base_timestamp)
     }
 
-    /// Holds neither records nor a producer's sequence: stands for offsets only.
+    /// Whether the batch is only a placeholder for offsets, with no records and no producer
+    /// sequence.
     pub fn is_filler(&self) -> bool {
         self.record_count == 0 && !self.is_idempotent()
     }
@@ -190,7 +193,7 @@ pub fn sequence_add(sequence: i32, delta: i32) -> i32 {
     }
 }
 
-/// CRC-32C of a batch's checked part. `batch` is at least a header long.
+/// CRC-32C of the checksummed part of a batch. `batch` must be at least a header long.
 pub fn batch_crc(batch: &[u8]) -> u32 {
     crc_fast::checksum(CrcAlgorithm::Crc32Iscsi, &batch[CRC_START..]) as u32
 }
@@ -204,7 +207,7 @@ pub fn validate_produced(
     bytes: &[u8],
     max_message_bytes: usize,
 ) -> Result<BatchHeader, BatchError> {
-    // Old magics have the byte at the same place; say so instead of "corrupt".
+    // Older formats have the magic byte at the same position; report that instead of corruption.
     if bytes.len() > 16 && bytes[16] < 2 {
         return Err(BatchError::Magic(bytes[16] as i8));
     }
@@ -212,13 +215,13 @@ pub fn validate_produced(
     let size = header.size_in_bytes();
     if size > bytes.len() {
         return Err(BatchError::Corrupt(format!(
-            "the batch says {size} bytes, {} came",
+            "the batch declares {size} bytes, but {} were received",
             bytes.len()
         )));
     }
     if size < bytes.len() {
         return Err(BatchError::Invalid(
-            "a produce request carries exactly one record batch a partition".to_owned(),
+            "a produce request must have exactly one record batch per partition".to_owned(),
         ));
     }
     if size > max_message_bytes {
@@ -278,36 +281,36 @@ fn check_producer(header: &BatchHeader) -> Result<(), BatchError> {
     Ok(())
 }
 
-/// Makes `batch` carry the broker's time (`message.timestamp.type=LogAppendTime`). The checksum
-/// covers the timestamp, so this happens before the batch is proposed.
+/// Stamps `batch` with the broker's time (`message.timestamp.type=LogAppendTime`). The checksum
+/// covers the timestamp, so this must happen before the batch is proposed.
 pub fn set_log_append_time(batch: &mut [u8], now_ms: i64) {
     let attributes = i16::from_be_bytes(array(batch, 21)) | ATTRIBUTE_LOG_APPEND_TIME;
     batch[21..23].copy_from_slice(&attributes.to_be_bytes());
     set_max_timestamp(batch, now_ms);
 }
 
-/// Makes `batch` carry the times its producer gave. Leaves the largest of them and the checksum to
-/// [`set_max_timestamp`].
+/// Sets the timestamp type to CreateTime. The caller must then call [`set_max_timestamp`], which
+/// also updates the checksum.
 pub fn set_create_time(batch: &mut [u8]) {
     let attributes = i16::from_be_bytes(array(batch, 21)) & !ATTRIBUTE_LOG_APPEND_TIME;
     batch[21..23].copy_from_slice(&attributes.to_be_bytes());
 }
 
-/// Sets the largest timestamp, and with it the checksum.
+/// Sets the maximum timestamp and updates the checksum.
 pub fn set_max_timestamp(batch: &mut [u8], max_timestamp: i64) {
     batch[35..43].copy_from_slice(&max_timestamp.to_be_bytes());
     let crc = batch_crc(batch);
     batch[17..21].copy_from_slice(&crc.to_be_bytes());
 }
 
-/// One record of a batch, as far as the broker looks at it.
+/// The fields of one record that the broker reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RecordView<'a> {
     pub offset: i64,
     pub timestamp: i64,
     pub key: Option<&'a [u8]>,
     pub value: Option<&'a [u8]>,
-    /// What follows: the number of headers, then each.
+    /// The rest of the record: the header count and the headers.
     rest: &'a [u8],
 }
 
@@ -315,15 +318,15 @@ pub struct RecordView<'a> {
 pub type RecordHeader<'a> = (&'a [u8], Option<&'a [u8]>);
 
 impl<'a> RecordView<'a> {
-    /// The headers in their order.
+    /// The headers, in order.
     ///
     /// # Errors
-    /// [`BatchError::Invalid`] when they cannot be parsed.
+    /// [`BatchError::Invalid`] if they cannot be parsed.
     pub fn headers(&self) -> Result<Vec<RecordHeader<'a>>, BatchError> {
         let mut rest = Varints(self.rest);
         let mut parse = || {
             let count = usize::try_from(rest.varint()?).ok()?;
-            // Each takes two bytes at least.
+            // Each header takes at least two bytes.
             let mut headers = Vec::with_capacity(count.min(rest.0.len() / 2));
             for _ in 0..count {
                 headers.push((rest.nullable()??, rest.nullable()?));

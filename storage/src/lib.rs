@@ -1,11 +1,12 @@
-//! Storage of one broker: synchronous code on plain files, without network, runtime or Raft.
+//! Storage of one broker: synchronous code on plain files, with no network, async runtime or Raft.
 //!
-//! The rooms: [`journal`] makes the Raft logs of all groups durable with one sync; [`log`] holds
-//! the committed record batches of one partition in Kafka's file formats; [`batch`] is the record
-//! batch header; [`blocks`] gives back the room of removed files; [`compression`] has the codecs that
-//! clients use, too.
+//! [`journal`] makes the Raft logs of all groups durable with one sync. [`log`] holds the committed
+//! record batches of one partition in Kafka's file formats. [`batch`] parses and validates record
+//! batches. [`blocks`] frees the disk space of deleted files. [`compression`] has the codecs, which
+//! clients use too.
 //!
-//! `unsafe` is here only, for mapping files and to name a system call, and in `cli/src/names.rs`.
+//! `unsafe` is used only in this crate, to map files and to make one system call, and in
+//! `cli/src/names.rs`.
 
 pub mod batch;
 pub mod blocks;
@@ -17,7 +18,7 @@ pub mod log;
 
 pub use tidelog_compression as compression;
 
-// What the fuzzer checks names this crate as the fuzzer does.
+// The fuzz checks refer to this crate by its external name.
 #[cfg(test)]
 extern crate self as tidelog_storage;
 

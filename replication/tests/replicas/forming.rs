@@ -1,20 +1,20 @@
-//! A group whose preferred leader is away when it is made.
+//! Bootstrapping a group whose preferred leader is unavailable.
 
 use super::room::{Member, leader, rebuilds, seeds, until, vote_only, write};
 use tidelog_replication::Role;
 
 #[test]
 fn a_group_is_formed_without_its_preferred_leader() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a temp dir");
     let seeds = seeds(3);
     let mut members: Vec<Member> = [2, 3]
         .into_iter()
         .map(|id| Member::start(dir.path(), id, &seeds))
         .collect();
     assert_eq!(write(&members), 0);
-    // The one that was away comes, would form the group itself, and joins it instead.
+    // The preferred leader starts late, and joins the group instead of bootstrapping it.
     members.push(Member::start(dir.path(), 1, &seeds));
-    until("the late one follows", || {
+    until("the late replica follows", || {
         let late = members[2].replica.role();
         let epochs = (leader(&members).replica.role(), late);
         match epochs {
@@ -25,24 +25,26 @@ fn a_group_is_formed_without_its_preferred_leader() {
                     epoch: known,
                 },
             ) => leader.is_some() && known == epoch,
-            // It is the preferred one: leadership has come to it.
+            // Leadership has already moved to the late replica, which is the preferred one.
             (_, Role::Leader { ready, .. }) => ready,
             (Role::Follower { .. }, _) => false,
         }
     });
     assert_eq!(write(&members), 1);
-    until("everyone has both", || members.iter().all(|m| m.end() == 2));
+    until("all replicas have both records", || {
+        members.iter().all(|m| m.end() == 2)
+    });
     for member in members {
         member.stop();
     }
 }
 
-/// A move changed the order of preference while the replicas were being opened: each knows of
-/// another one to form the group. Found by `tidelog-jepsen run --minutes 30` with the seeds 205,
-/// 207 and 208.
+/// A reassignment changed the preference order while the replicas were being opened, so each
+/// expects another to bootstrap the group. Found by `tidelog-jepsen run --minutes 30` with the
+/// seeds 205, 207 and 208.
 #[test]
 fn a_group_whose_order_changed_while_it_was_made_is_formed() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a temp dir");
     let seeds = seeds(3);
     let before = [3, 1, 2];
     let now = [1, 2, 3];
@@ -52,17 +54,19 @@ fn a_group_whose_order_changed_while_it_was_made_is_formed() {
         .collect();
     members.iter().for_each(|m| m.set_replicas(&now));
     assert_eq!(write(&members), 0);
-    until("everyone has it", || members.iter().all(|m| m.end() == 1));
+    until("all replicas have the record", || {
+        members.iter().all(|m| m.end() == 1)
+    });
     for member in members {
         member.stop();
     }
 }
 
-/// The first of the founders cannot form the group, as its journal was damaged meanwhile, after the
-/// others had voted for it and before they heard anything else. Found by jepsen, seed 208.
+/// The first initial voter cannot bootstrap the group: its journal was corrupted after the others
+/// voted for it and before they received anything else. Found by jepsen, seed 208.
 #[test]
 fn a_group_whose_first_founder_lost_its_journal_is_formed() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a temp dir");
     let seeds = seeds(3);
     for id in [2, 3] {
         vote_only(dir.path(), id);
@@ -73,16 +77,18 @@ fn a_group_whose_first_founder_lost_its_journal_is_formed() {
         .map(|id| Member::start(dir.path(), id, &seeds))
         .collect();
     assert_eq!(write(&members), 0);
-    until("everyone has it", || members.iter().all(|m| m.end() == 1));
+    until("all replicas have the record", || {
+        members.iter().all(|m| m.end() == 1)
+    });
     for member in members {
         member.stop();
     }
 }
 
-/// The first of the founders lives and does not open its replica.
+/// The first initial voter is alive but never opens its replica.
 #[test]
 fn a_group_whose_first_founder_does_not_come_is_formed() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a temp dir");
     let seeds = seeds(3);
     let first = Member::start_elsewhere(dir.path(), 1, &seeds);
     let members: Vec<Member> = [2, 3]
@@ -95,10 +101,11 @@ fn a_group_whose_first_founder_does_not_come_is_formed() {
     }
 }
 
-/// The first of the founders dies before the others have an entry, and after `before` on each.
+/// The first initial voter dies before the others have an entry, and after `before` has run on each
+/// of them.
 #[cfg(debug_assertions)]
 fn is_formed_after(before: impl Fn(&Member)) {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a temp dir");
     let seeds = seeds(3);
     let members: Vec<Member> = [2, 3]
         .into_iter()
@@ -117,7 +124,8 @@ fn a_group_whose_first_leader_dies_at_once_is_formed() {
     is_formed_after(|member| member.vote_for(1));
 }
 
-/// A leader's first message only finds out that the others lack the group's first entry.
+/// A leader's first message is only a probe, which shows that the others lack the group's first
+/// entry.
 #[cfg(debug_assertions)]
 #[test]
 fn a_group_whose_first_leader_dies_after_its_first_message_is_formed() {

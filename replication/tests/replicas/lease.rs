@@ -1,25 +1,27 @@
-//! What leaders count on: for a moment after a follower's answer there is no other leader.
+//! The leader lease: for a short time after a follower's response, no other leader can be elected.
 
 use super::fencing::batch;
 use super::room::{Member, seeds, until};
 use std::time::{Duration, Instant};
 use tidelog_replication::Role;
 
-/// A leader may have had an answer just before the process that gave it ended.
+/// A leader may have received a response just before the responding process ended.
 #[test]
 fn a_replica_that_is_started_again_votes_for_nobody_at_first() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a temp dir");
     let seeds = seeds(2);
     let again = |id: i32| Member::start(dir.path(), id, &seeds);
     let members = [again(1), again(2)];
-    until("the preferred one leads", || members[0].leads());
+    until("the preferred replica leads", || members[0].leads());
     for member in members {
         member.crash();
     }
     let first = again(1);
     let began = Instant::now();
     let members = [first, again(2)];
-    until("one leads again", || members.iter().any(Member::leads));
+    until("a replica leads again", || {
+        members.iter().any(Member::leads)
+    });
     let took = began.elapsed();
     assert!(took > Duration::from_millis(250), "after {took:?}");
     for member in members {
@@ -27,22 +29,22 @@ fn a_replica_that_is_started_again_votes_for_nobody_at_first() {
     }
 }
 
-/// Where processors are scarce the followers' answers come later than the leader's lease allows.
+/// Under CPU starvation, followers respond later than the leader's lease allows.
 #[test]
 fn a_leader_keeps_writes_in_order_until_its_followers_answer_again() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a temp dir");
     let seeds = seeds(3);
     let members = [1, 2, 3].map(|id| Member::start(dir.path(), id, &seeds));
-    until("the preferred one leads", || members[0].leads());
+    until("the preferred replica leads", || members[0].leads());
     until("a write", || members[0].write(9) == Some(0));
     let Role::Leader { epoch, .. } = members[0].replica.role() else {
-        panic!("it leads");
+        panic!("expected the leader");
     };
     for follower in &members[1..] {
         follower.hold_up(Duration::from_millis(1_300));
     }
     std::thread::sleep(Duration::from_millis(600));
-    // Each takes effect only right behind the one before it.
+    // Each batch takes effect only directly after the previous one.
     let proposals = (1..40).map(|offset| batch(offset, epoch)).collect();
     let written = members[0].propose_fenced(proposals);
     assert!(written.iter().all(Result::is_ok), "{written:?}");
@@ -52,20 +54,21 @@ fn a_leader_keeps_writes_in_order_until_its_followers_answer_again() {
     }
 }
 
-/// Found by the test of a coordinator that slept: it had handed over just before, and the heir's
-/// first commits were acknowledged while the followers' last answers still counted.
+/// Found by the test of a paused coordinator: it had just transferred leadership, and the new
+/// leader's first commits were acknowledged while the old lease was still valid.
 #[cfg(debug_assertions)]
 #[test]
 fn a_leader_that_hands_over_counts_on_no_answer_from_before() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a temp dir");
     let seeds = seeds(3);
     let members = [1, 2, 3].map(|id| Member::start(dir.path(), id, &seeds));
-    until("the preferred one leads", || members[0].leads());
+    until("the preferred replica leads", || members[0].leads());
     until("a write", || members[0].write(9) == Some(0));
-    // An heir whose disk is behind refuses, and nobody here asks another one.
-    until("the heir has it", || members[1].end() == 1);
+    // A transferee with a lagging disk rejects the transfer, and this test does not retry with
+    // another.
+    until("the transferee has the record", || members[1].end() == 1);
     let Role::Leader { epoch, .. } = members[0].replica.role() else {
-        panic!("it leads");
+        panic!("expected the leader");
     };
     assert!(members[0].confirm_leader(epoch));
     members[0].lose_hand_over(2);
@@ -83,12 +86,12 @@ fn a_leader_that_hands_over_counts_on_no_answer_from_before() {
 
 #[test]
 fn a_consumer_that_polls_an_idle_partition_does_not_wake_its_replicas() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a temp dir");
     let seeds = seeds(3);
     let [first, second, third] = [1, 2, 3].map(|id| Member::start(dir.path(), id, &seeds));
     until("a write", || first.write(9).is_some());
     let Role::Leader { epoch, .. } = first.replica.role() else {
-        panic!("it leads");
+        panic!("expected the leader");
     };
     until("the followers are idle under a valid lease", || {
         first.confirm_end(epoch) && second.rests() && third.rests()

@@ -1,5 +1,5 @@
-//! Several nodes in one process, each on a runtime of its own, so that one can be taken away in the
-//! middle of whatever it does.
+//! Tests with several nodes in one process. Each node has its own runtime, so that it can be killed
+//! at any point.
 
 mod coming;
 mod crash;

@@ -1,20 +1,20 @@
-//! Followers that consumers read from.
+//! Followers that consumers fetch from.
 
 use super::room::{Member, seeds, until};
 use std::time::{Duration, Instant};
 
-/// Where nothing else is written, a commit waits for a message to travel with, but not where
-/// consumers wait for it.
+/// A commit notification normally waits to be piggybacked on the next message, but not if consumers
+/// are waiting for it.
 #[test]
 fn a_follower_that_is_read_hears_of_commits_at_once() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a temp dir");
     let seeds = seeds(3);
     let members = [1, 2, 3].map(|id| Member::start(dir.path(), id, &seeds));
-    until("the preferred one leads", || members[0].leads());
+    until("the preferred replica leads", || members[0].leads());
     // Without the optimization both followers learn of a commit together. A busy machine can only
     // hide the difference, so writes are repeated until it shows.
     until("the follower with a reader is ahead of the other", || {
-        // As each fetch does.
+        // As every fetch does.
         members[1].replica.log().note_reader();
         until("a write", || members[0].write(9).is_some());
         let end = members[0].end();

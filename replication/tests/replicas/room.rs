@@ -1,4 +1,4 @@
-//! Nodes with one partition.
+//! Test harness: nodes that host one partition.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -17,15 +17,15 @@ use tidelog_storage::journal::{Journal, JournalConfig, Record};
 use tidelog_storage::log::LogConfig;
 use tokio::runtime::Runtime;
 
-/// The one partition's.
+/// The Raft group of the test partition.
 const GROUP: GroupId = GroupId(1000);
-/// Of a partition that only some nodes have.
+/// The group of a partition that only some nodes have.
 const ELSEWHERE: GroupId = GroupId(1001);
-/// More partitions have the next ids.
+/// Additional partitions use the ids after this.
 const MORE: GroupId = GroupId(2000);
 const LIMIT: Duration = Duration::from_secs(30);
 const REST_AFTER_MS: u64 = 400;
-/// Of each node's runtime.
+/// Worker threads of each node's runtime.
 const THREADS: usize = 2;
 
 struct NoMetadata;
@@ -44,8 +44,8 @@ impl MetadataMachine for NoMetadata {
     }
 }
 
-/// A port that nobody has. Connections get theirs from 32768 on, and would take one of those before
-/// a node listens there.
+/// An unused port below 32768. Outgoing connections use the ports from there on, and could take one
+/// before a node listens on it.
 fn free_port() -> TcpListener {
     static TRIED: AtomicU32 = AtomicU32::new(0);
     loop {
@@ -60,7 +60,7 @@ fn free_port() -> TcpListener {
 
 /// Addresses of `count` nodes, numbered from 1.
 pub fn seeds(count: i32) -> Vec<PeerAddress> {
-    // All are held at once, so that they differ.
+    // Hold all sockets at once, so that the ports differ.
     let sockets: Vec<TcpListener> = (0..count).map(|_| free_port()).collect();
     sockets
         .iter()
@@ -72,14 +72,15 @@ pub fn seeds(count: i32) -> Vec<PeerAddress> {
         .collect()
 }
 
-/// What a damaged journal leaves behind until all replicas are rebuilt: a start begins that anew.
+/// Creates the rebuild marker that a corrupt journal leaves behind, so that the next start repeats
+/// the rebuild.
 pub fn rebuilds(dir: &Path, id: i32) {
     let dir = dir.join(id.to_string());
-    std::fs::create_dir_all(&dir).expect("a folder");
+    std::fs::create_dir_all(&dir).expect("a directory");
     std::fs::write(dir.join("journal.rebuild"), "").expect("marked");
 }
 
-/// Of the partition, node `id` knows only that it has voted for node 1.
+/// Writes a journal in which node `id` has nothing of the partition but a vote for node 1.
 pub fn vote_only(dir: &Path, id: i32) {
     let vote = Vote {
         term: 1,
@@ -102,7 +103,7 @@ pub fn vote_only(dir: &Path, id: i32) {
     journal.close();
 }
 
-/// A node that holds a replica of the one partition.
+/// A node that hosts a replica of the test partition.
 pub struct Member {
     runtime: Option<Runtime>,
     pub replica: Arc<Partition>,
@@ -110,19 +111,19 @@ pub struct Member {
 }
 
 impl Member {
-    /// Starts node `id` on what its folder holds.
+    /// Starts node `id` on its existing data directory, if any.
     pub fn start(dir: &Path, id: i32, seeds: &[PeerAddress]) -> Member {
         let founders: Vec<i32> = seeds.iter().map(|s| s.broker.0).collect();
         Member::start_with(dir, id, seeds, &founders)
     }
 
-    /// As [`Member::start`], by metadata that name the replicas in the order of `founders`.
+    /// Like [`Member::start`], with the replicas in the order of `initial_voters`.
     pub fn start_with(dir: &Path, id: i32, seeds: &[PeerAddress], founders: &[i32]) -> Member {
         Member::start_in(GROUP, dir, id, seeds, founders)
     }
 
-    /// As [`Member::start`], with a partition of which the others know nothing, instead of the one
-    /// they have.
+    /// Like [`Member::start`], but with a partition that the other nodes do not have instead of the
+    /// test partition.
     pub fn start_elsewhere(dir: &Path, id: i32, seeds: &[PeerAddress]) -> Member {
         Member::start_in(ELSEWHERE, dir, id, seeds, &[id])
     }
@@ -138,8 +139,8 @@ impl Member {
         Member::start_as(group, dir, id, seeds, founders.clone(), founders, |_| {})
     }
 
-    /// As [`Member::start`], where `seeds` are not the addresses that nodes listen at, but lead
-    /// there; it never rests.
+    /// Like [`Member::start`], where `seeds` are proxies for the nodes' listeners. The replica
+    /// never goes idle.
     pub fn start_behind(dir: &Path, id: i32, seeds: &[PeerAddress], listener: &str) -> Member {
         let founders: Vec<BrokerId> = seeds.iter().map(|s| s.broker).collect();
         Member::start_as(
@@ -156,7 +157,7 @@ impl Member {
         )
     }
 
-    /// Node `id` is told to hold a replica of a partition that others have formed.
+    /// Starts node `id` with a replica that is added to an existing partition.
     pub fn start_later(dir: &Path, id: i32, seeds: &[PeerAddress]) -> Member {
         let replicas = seeds.iter().map(|s| s.broker).collect();
         Member::start_as(GROUP, dir, id, seeds, replicas, Vec::new(), |_| {})
@@ -214,7 +215,7 @@ impl Member {
         }
     }
 
-    /// Opens replicas of `count` more partitions that all of `seeds` have.
+    /// Opens replicas of `count` more partitions, which are replicated on all `seeds`.
     pub fn open_more(&self, dir: &Path, count: i32, seeds: &[PeerAddress]) {
         let dir = dir.join(self.node.broker().0.to_string());
         let founders: Vec<BrokerId> = seeds.iter().map(|s| s.broker).collect();
@@ -227,20 +228,20 @@ impl Member {
         }
     }
 
-    /// How many of its replicas lead, and in how many elections they have stood.
+    /// The number of groups that this node leads, and the number of elections that it has started.
     pub fn led_and_stood(&self) -> (u64, u64) {
         let metrics = self.node.metrics();
         (metrics.groups_led, metrics.elections)
     }
 
-    /// Stops everything where it is: nothing is checkpointed, no peer is told.
+    /// Kills the node without a checkpoint and without notifying its peers.
     pub fn crash(mut self) {
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_timeout(LIMIT);
         }
     }
 
-    /// Ends the Raft core of the replica as a defect would.
+    /// Makes the replica's Raft core panic.
     #[cfg(debug_assertions)]
     pub fn end_core(&self) {
         if let Some(runtime) = self.runtime.as_ref() {
@@ -248,7 +249,7 @@ impl Member {
         }
     }
 
-    /// For so long this node does nothing, as where others take all the processors.
+    /// Blocks the node's runtime for `time`, as under CPU starvation.
     pub fn hold_up(&self, time: Duration) {
         if let Some(runtime) = &self.runtime {
             for _ in 0..THREADS {
@@ -261,14 +262,14 @@ impl Member {
         matches!(self.replica.role(), Role::Leader { ready: true, .. })
     }
 
-    /// Writes one record of `bytes` through this node; its offset.
+    /// Writes one record of `bytes` through this node and returns its offset.
     pub fn write(&self, bytes: usize) -> Option<i64> {
         let runtime = self.runtime.as_ref()?;
         let written = runtime.block_on(async { self.replica.propose(batch(bytes)).await });
         written.ok().map(|appended| appended.base_offset)
     }
 
-    /// Has a batch written, and does not wait for it.
+    /// Proposes a batch without waiting for the result.
     pub fn send(&self, bytes: usize) {
         let replica = self.replica.clone();
         let sent = async move { replica.propose(batch(bytes)).await };
@@ -277,7 +278,7 @@ impl Member {
         }
     }
 
-    /// Proposes batches one after another without waiting in between; what became of each.
+    /// Proposes fenced batches back to back, and returns the result of each.
     pub fn propose_fenced(&self, batches: Vec<Bytes>) -> Vec<Result<i64, ProposeError>> {
         let Some(runtime) = self.runtime.as_ref() else {
             return Vec::new();
@@ -295,7 +296,8 @@ impl Member {
         })
     }
 
-    /// The same for batches of clients, and where each will be, as far as that is told.
+    /// Proposes client batches back to back, and returns the predicted offset and the result of
+    /// each.
     pub fn propose_and(
         &self,
         batches: Vec<Bytes>,
@@ -320,7 +322,7 @@ impl Member {
         })
     }
 
-    /// Has the replica vote for node `id`.
+    /// Makes the replica vote for node `id`.
     #[cfg(debug_assertions)]
     pub fn vote_for(&self, id: i32) {
         if let Some(runtime) = self.runtime.as_ref() {
@@ -328,7 +330,7 @@ impl Member {
         }
     }
 
-    /// Has the replica hear that node `id` leads, and no more.
+    /// Makes the replica receive one probe from node `id` as leader.
     #[cfg(debug_assertions)]
     pub fn hear_from(&self, id: i32) {
         if let Some(runtime) = self.runtime.as_ref() {
@@ -336,7 +338,7 @@ impl Member {
         }
     }
 
-    /// Has the replica, which leads, hand over to one that does not hear of it.
+    /// Makes the leader start a transfer that the transferee does not receive.
     #[cfg(debug_assertions)]
     pub fn lose_hand_over(&self, id: i32) {
         if let Some(runtime) = self.runtime.as_ref() {
@@ -344,7 +346,7 @@ impl Member {
         }
     }
 
-    /// Has this node, which leads, see to it that `voters` vote and `learners` learn.
+    /// Drives a membership change to `voters` and `learners` on this node, which must lead.
     pub fn move_to(&self, voters: &[i32], learners: &[i32]) {
         let wanted = Wanted {
             voters: voters.iter().copied().map(BrokerId).collect(),
@@ -356,8 +358,8 @@ impl Member {
         });
     }
 
-    /// Has the replica, which leads, write that `voters` are the next ones and wait until they
-    /// agree, or no longer.
+    /// Makes the leader propose `voters` as the next voters, and waits until that commits or times
+    /// out.
     #[cfg(debug_assertions)]
     pub fn begin_change(&self, voters: &[i32]) {
         let voters: Vec<BrokerId> = voters.iter().copied().map(BrokerId).collect();
@@ -366,19 +368,20 @@ impl Member {
         }
     }
 
-    /// Asks this node, which leads, to hand leadership to another one.
+    /// Transfers leadership from this node to node `id`, retrying until the transfer starts.
     pub fn hand_to(&self, id: i32) {
-        until("the heir is there", || self.may_hand_to(id));
+        until("the transferee is available", || self.may_hand_to(id));
     }
 
-    /// The same where another one may lead; whether this one did.
+    /// Tries once to transfer leadership. Returns false if that fails, for example because this
+    /// node does not lead.
     pub fn may_hand_to(&self, id: i32) -> bool {
         let elected = self.node.elect(GROUP, BrokerId(id), LIMIT);
         let runtime = self.runtime.as_ref();
         runtime.is_some_and(|runtime| runtime.block_on(elected).is_ok())
     }
 
-    /// The metadata name the replicas in another order now.
+    /// Changes the replica order, as a metadata update would.
     pub fn set_replicas(&self, order: &[i32]) {
         let order: Vec<BrokerId> = order.iter().copied().map(BrokerId).collect();
         self.node.set_replicas(GROUP, &order);
@@ -389,7 +392,7 @@ impl Member {
         runtime.is_some_and(|r| r.block_on(self.replica.confirm_leader(epoch)))
     }
 
-    /// As a fetch that finds no records confirms it.
+    /// Confirms leadership as an empty fetch does.
     pub fn confirm_end(&self, epoch: i32) -> bool {
         let led = [(&*self.replica, epoch)];
         let runtime = self.runtime.as_ref();
@@ -400,22 +403,22 @@ impl Member {
         self.replica.log().log_end_offset()
     }
 
-    /// Bytes of Raft log entries it keeps in memory.
+    /// Bytes of Raft log entries in memory.
     pub fn log_bytes(&self) -> u64 {
         self.node.metrics().log_bytes
     }
 
-    /// Whether the replica rests.
+    /// Whether the replica is idle.
     pub fn rests(&self) -> bool {
         self.node.metrics().groups_at_rest == 1
     }
 
-    /// Records its journal has synced.
+    /// Number of records that the journal has synced.
     pub fn journaled(&self) -> u64 {
         self.node.metrics().journal.records
     }
 
-    /// Stops the node as a broker does.
+    /// Shuts the node down cleanly, as a broker does.
     pub fn stop(mut self) {
         if let Some(runtime) = self.runtime.take() {
             runtime.block_on(self.node.shutdown());
@@ -448,7 +451,7 @@ fn spec(
 pub fn until(what: &str, mut condition: impl FnMut() -> bool) {
     let deadline = Instant::now() + LIMIT;
     while !condition() {
-        assert!(Instant::now() < deadline, "waited in vain: {what}");
+        assert!(Instant::now() < deadline, "timed out waiting for: {what}");
         std::thread::sleep(Duration::from_millis(10));
     }
 }
@@ -469,7 +472,7 @@ pub fn write(members: &[Member]) -> i64 {
     offset.unwrap_or(-1)
 }
 
-/// A batch of one record without a producer. Nothing looks inside before a consumer does.
+/// A batch of one record without a producer id. Only a consumer would parse its body.
 fn batch(bytes: usize) -> Bytes {
     let mut batch = vec![0; HEADER_BYTES + bytes];
     let length = (batch.len() - 12) as i32;

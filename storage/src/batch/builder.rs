@@ -1,4 +1,4 @@
-//! Makes uncompressed record batches: what a broker itself writes to internal topics.
+//! Builds uncompressed record batches, which the broker writes to internal topics.
 
 use super::{
     ATTRIBUTE_CONTROL, ATTRIBUTE_TRANSACTIONAL, CRC_START, HEADER_BYTES, LENGTH_PREFIX_BYTES,
@@ -6,7 +6,7 @@ use super::{
 };
 use bytes::Bytes;
 
-/// Whose batch it is, when it belongs to a transaction.
+/// The producer of a transactional batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TransactionMark {
     pub producer_id: i64,
@@ -22,8 +22,8 @@ pub struct BatchBuilder {
 }
 
 impl BatchBuilder {
-    /// `base_offset` and `leader_epoch` are what the batch says of itself before it is appended;
-    /// every record gets `timestamp_ms`.
+    /// `base_offset` and `leader_epoch` are the header's values before the batch is appended. Every
+    /// record gets `timestamp_ms`.
     pub fn new(
         base_offset: i64,
         leader_epoch: i32,
@@ -60,7 +60,7 @@ impl BatchBuilder {
         self.push_with_headers(Some(key), value, &[]);
     }
 
-    /// The same, also without a key.
+    /// Adds a record with headers and an optional key.
     pub fn push_with_headers(
         &mut self,
         key: Option<&[u8]>,
@@ -99,7 +99,7 @@ impl BatchBuilder {
         self.count == 0
     }
 
-    /// The batch. It holds at least one record, as every batch in a log does.
+    /// Returns the batch. It must hold at least one record, like every batch in a log.
     pub fn finish(mut self) -> Bytes {
         let length = (self.bytes.len() - LENGTH_PREFIX_BYTES) as i32;
         self.bytes[8..12].copy_from_slice(&length.to_be_bytes());

@@ -1,5 +1,5 @@
-//! Control batches that end a transaction in a partition (KIP-98): one record, whose key says
-//! commit or abort and whose value names the coordinator that decided.
+//! Control batches that end a transaction in a partition (KIP-98). Each has one record, whose key
+//! is commit or abort and whose value is the coordinator epoch.
 
 use super::{BatchBuilder, BatchError, TransactionMark, for_each_record};
 use crate::ids::ProducerId;
@@ -12,16 +12,17 @@ const TYPE_COMMIT: i16 = 1;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EndTxnMarker {
     pub commit: bool,
-    /// Leader epoch of the transaction coordinator's partition; a lower one is out of date.
+    /// Leader epoch of the transaction coordinator's partition. A marker with a lower epoch is
+    /// stale.
     pub coordinator_epoch: i32,
 }
 
 impl EndTxnMarker {
-    /// The marker in a whole control batch; `None` for control records of other kinds, which
-    /// readers have to skip.
+    /// Parses the marker of a control batch. Returns `None` for other kinds of control record,
+    /// which readers must skip.
     ///
     /// # Errors
-    /// [`BatchError`] when the record cannot be parsed.
+    /// [`BatchError`] if the record cannot be parsed.
     pub fn parse(batch: &[u8]) -> Result<Option<EndTxnMarker>, BatchError> {
         let mut found = None;
         for_each_record(batch, |record| {
@@ -34,8 +35,8 @@ impl EndTxnMarker {
         Ok(found)
     }
 
-    /// A control batch as a producer's batch would come: offset and leader epoch are set when it is
-    /// applied.
+    /// Builds the control batch. As for a producer's batch, the offset and leader epoch are set
+    /// when it is applied.
     pub fn batch(self, producer_id: ProducerId, producer_epoch: i16, timestamp_ms: i64) -> Bytes {
         let mark = TransactionMark {
             producer_id,
@@ -59,7 +60,7 @@ impl EndTxnMarker {
 }
 
 fn read(key: &[u8], value: &[u8]) -> Option<EndTxnMarker> {
-    // Both begin with a version; later ones add fields at the end.
+    // Key and value both start with a version; later versions append fields.
     let kind = i16::from_be_bytes(key.get(2..4)?.try_into().ok()?);
     let coordinator_epoch = i32::from_be_bytes(value.get(2..6)?.try_into().ok()?);
     let commit = match kind {

@@ -1,8 +1,8 @@
-//! Makes batches anew from some of their own records: compaction, recompression, and batches
-//! without records that only stand for offsets.
+//! Rewrites batches for compaction and recompression, and builds empty batches that are
+//! placeholders for offsets.
 //!
-//! As in Kafka, a batch keeps its base offset, last offset and base sequence whatever becomes of
-//! its records, so that offsets and producers' sequences can still be told from what is left.
+//! As in Kafka, a batch keeps its base offset, last offset and base sequence regardless of which
+//! records remain, so that offsets and producer sequences can still be recovered.
 
 use super::{
     ATTRIBUTE_COMPRESSION, ATTRIBUTE_CONTROL, ATTRIBUTE_DELETE_HORIZON, ATTRIBUTE_LOG_APPEND_TIME,
@@ -12,7 +12,7 @@ use super::{
 use crate::compression::Compression;
 use std::borrow::Cow;
 
-/// One record as its batch holds it.
+/// One encoded record of a batch.
 #[derive(Debug, Clone, Copy)]
 pub struct RecordSlice<'a> {
     /// The whole record, its length included.
@@ -22,7 +22,7 @@ pub struct RecordSlice<'a> {
     pub offset_delta: i64,
     pub key: Option<&'a [u8]>,
     pub has_value: bool,
-    /// From the offset delta on.
+    /// The record's bytes from the offset delta on.
     tail: &'a [u8],
 }
 
@@ -36,7 +36,7 @@ pub fn decompressed<'a>(
 ) -> Result<Cow<'a, [u8]>, BatchError> {
     let body = batch
         .get(HEADER_BYTES..header.size_in_bytes())
-        .ok_or_else(|| BatchError::Corrupt("the batch is cut".to_owned()))?;
+        .ok_or_else(|| BatchError::Corrupt("the batch is truncated".to_owned()))?;
     match header.compression()? {
         Compression::None => Ok(Cow::Borrowed(body)),
         codec => codec
@@ -46,10 +46,10 @@ pub fn decompressed<'a>(
     }
 }
 
-/// Walks decompressed records in order.
+/// Visits decompressed records in order.
 ///
 /// # Errors
-/// [`BatchError::Invalid`] when they are not what the header says.
+/// [`BatchError::Invalid`] if they do not match the header.
 pub fn record_slices<'a>(
     header: &BatchHeader,
     records: &'a [u8],
@@ -89,11 +89,11 @@ impl<'a> Varints<'a> {
     }
 }
 
-/// The batch with only `kept` of its records, in the same codec. With a delete horizon its records'
-/// timestamps are told relative to it (KIP-534), which changes none of them.
+/// The batch with only the `kept` records, in the same codec. With a delete horizon, timestamps are
+/// re-encoded relative to it (KIP-534), which does not change their values.
 ///
 /// # Errors
-/// [`BatchError::Invalid`] when compression fails.
+/// [`BatchError::Invalid`] if compression fails.
 pub fn with_records(
     header: &BatchHeader,
     kept: &[RecordSlice<'_>],
@@ -163,7 +163,7 @@ pub fn renumbered(batch: &[u8], codec: Compression) -> Result<Vec<u8>, BatchErro
     assemble(header, codec, &renumbered)
 }
 
-/// A batch that has lost all its records and still tells its offsets and its producer's sequence.
+/// The batch with all records removed, which still carries its offsets and its producer's sequence.
 pub fn without_records(header: &BatchHeader) -> Vec<u8> {
     let kept = ATTRIBUTE_LOG_APPEND_TIME | ATTRIBUTE_TRANSACTIONAL | ATTRIBUTE_CONTROL;
     let empty = BatchHeader {
@@ -175,8 +175,8 @@ pub fn without_records(header: &BatchHeader) -> Vec<u8> {
     encode(empty, &[])
 }
 
-/// A batch without records or producer: nothing is left of the offsets
-/// `[base_offset, last_offset]`. They are at most 2³¹.
+/// A placeholder batch without records or producer for the offsets `[base_offset, last_offset]`, of
+/// which there may be at most 2³¹.
 pub fn filler(base_offset: i64, last_offset: i64, leader_epoch: i32) -> Vec<u8> {
     let header = BatchHeader {
         base_offset,
@@ -229,7 +229,7 @@ fn assemble(
     Ok(encode(header, &body))
 }
 
-/// The bytes of a batch; length and checksum are set here.
+/// Encodes a batch, computing its length and checksum.
 fn encode(header: BatchHeader, body: &[u8]) -> Vec<u8> {
     let length = (HEADER_BYTES - LENGTH_PREFIX_BYTES + body.len()) as i32;
     let mut out = Vec::with_capacity(HEADER_BYTES + body.len());

@@ -1,4 +1,4 @@
-//! Record batches for tests, made from the description of the format alone.
+//! Record batches for tests, built independently from the format specification.
 
 use super::{HEADER_BYTES, LENGTH_PREFIX_BYTES, batch_crc};
 use crate::compression::Compression;
@@ -7,7 +7,7 @@ use bytes::Bytes;
 /// Timestamp, key and value.
 pub type SampleRecord = (i64, Option<Vec<u8>>, Option<Vec<u8>>);
 
-/// A batch to be made; the defaults are one producer-less, uncompressed record.
+/// A batch to build. The default is one uncompressed record without a producer id.
 #[derive(Debug, Clone)]
 pub struct Sample {
     pub records: Vec<SampleRecord>,
@@ -104,7 +104,7 @@ impl Sample {
     }
 }
 
-/// Sets the checksum over what the batch holds now.
+/// Recomputes the checksum.
 pub fn with_crc(mut batch: Vec<u8>) -> Bytes {
     let crc = batch_crc(&batch);
     batch[17..21].copy_from_slice(&crc.to_be_bytes());
@@ -120,7 +120,7 @@ fn put_varint(value: i64, out: &mut Vec<u8>) {
     out.push(rest as u8);
 }
 
-/// As clients may write them; Snappy as librdkafka may, in one raw block.
+/// Compresses as clients may. Snappy uses one raw block, as librdkafka does.
 pub fn compress(codec: Compression, bytes: &[u8]) -> Vec<u8> {
     match codec {
         Compression::Snappy => snap::raw::Encoder::new()

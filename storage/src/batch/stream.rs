@@ -1,10 +1,10 @@
-//! Reads the bytes of a batch's records while they are decompressed.
+//! Reads a batch's records with streaming decompression.
 
 use super::{BatchError, BatchHeader, HEADER_BYTES};
 use crate::compression::{Decoder, Framing};
 use std::io;
 
-/// The records of one batch, from a position on.
+/// A cursor over the records of one batch.
 pub struct RecordStream<'a> {
     decoder: Decoder<'a>,
     /// Within the decoder's current chunk.
@@ -44,7 +44,7 @@ pub fn read_varint<E>(
 }
 
 impl<'a> RecordStream<'a> {
-    /// The records of `batch`, which may decompress to `max_bytes`.
+    /// Opens the records of `batch`, which may decompress to at most `max_bytes`.
     pub fn new(
         header: &BatchHeader,
         batch: &'a [u8],
@@ -79,7 +79,7 @@ impl<'a> RecordStream<'a> {
         self.position += count;
     }
 
-    /// Whether bytes remain; at least one of them is buffered then.
+    /// Whether bytes remain. If so, at least one is buffered.
     pub fn has_more(&mut self) -> Result<bool, BatchError> {
         if self.buffered().is_empty() {
             self.position = 0;

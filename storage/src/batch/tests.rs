@@ -48,11 +48,11 @@ fn records_come_back_from_every_codec() {
     }
 }
 
-/// A batch of one record that ends with these bytes where its headers are.
+/// A batch of one record whose header section is `headers`.
 fn with_headers(headers: &[u8]) -> bytes::Bytes {
     let sample = Sample::of(1, 4, 5_000);
     let plain = sample.build();
-    // All but the number of headers, which is the last byte; lengths below 64 take one byte.
+    // Drop the header count, which is the last byte. Lengths below 64 take one byte.
     let mut record = plain[HEADER_BYTES..plain.len() - 1].to_vec();
     record.extend_from_slice(headers);
     record[0] = ((record.len() - 1) * 2) as u8;
@@ -79,7 +79,7 @@ fn headers_come_back_in_order_and_malformed_ones_are_told() {
     let two = [4, 2, b'a', 4, b'1', b'2', 0, 1];
     let expected = vec![(b"a".to_vec(), Some(b"12".to_vec())), (vec![], None)];
     assert_eq!(headers(&two), Ok(expected));
-    // Cut, too many, a negative count, a key that is null.
+    // Truncated, trailing bytes, a negative count, a null key.
     for wrong in [&two[..7], &[0, 0], &[1], &[2, 1, 1]] {
         headers(wrong).unwrap_err();
     }
@@ -92,7 +92,7 @@ fn records_come_back_from_xerial_snappy() {
     let sample = Sample::of(300, 400, 1).compressed(Compression::Snappy);
     let batch = sample.build_with_body(&compress_xerial(body, 32 * 1024));
     assert_eq!(seen(&batch), Ok(expected(&sample)));
-    // Cut within a block it is an error; at the end of one, what came before.
+    // Truncation within a block is an error; at a block boundary it yields the earlier blocks.
     let first = compress_xerial(&body[..32 * 1024], 32 * 1024);
     let framed = compress_xerial(&body[..50_000], 32 * 1024);
     for cut in (8..framed.len()).step_by(7).chain([16, first.len()]) {
@@ -137,7 +137,7 @@ fn decompression_is_bounded() {
 
 #[test]
 fn a_length_that_cannot_be_true_takes_no_memory() {
-    // Five bytes that announce 200 MiB.
+    // Five bytes that declare 200 MiB.
     let mut block = Vec::new();
     let mut length = 200_u32 << 20;
     while length >= 0x80 {
@@ -179,7 +179,7 @@ fn every_broken_rule_has_its_error() {
             "{length}"
         );
     }
-    // Base offset and leader epoch are the broker's.
+    // The broker sets the base offset and leader epoch.
     assert_eq!(check(&changed(0, &[9; 8])), Ok(()));
     assert_eq!(check(&changed(12, &[9; 4])), Ok(()));
     // With a new checksum.
@@ -300,7 +300,7 @@ fn a_largest_timestamp_that_was_left_out_is_found_in_the_records() {
             set_max_timestamp(&mut batch, 9_000);
             assert_eq!(batch, whole);
         }
-        // So are the producer's own times, if it called them the broker's.
+        // The producer's timestamps are also recovered if it marked the batch as LogAppendTime.
         let mut batch = whole.to_vec();
         set_log_append_time(&mut batch, 777_000);
         set_create_time(&mut batch);
@@ -325,7 +325,7 @@ proptest! {
         let _ = seen(&bytes);
     }
 
-    /// A good header in front, so that the walk over the records is reached.
+    /// Uses a valid header, so that record parsing is reached.
     #[test]
     fn random_records_never_panic(
         codec in codec(),
@@ -388,7 +388,7 @@ fn a_batch_is_the_same_in_every_codec() {
         let batch = sample.build();
         for to in codecs {
             let again = rebuild::recompressed(&batch, to).expect("recompressed");
-            let header = validate_produced(&again, 1 << 20).expect("a sound batch");
+            let header = validate_produced(&again, 1 << 20).expect("a valid batch");
             assert_eq!(header.compression(), Ok(to));
             assert_eq!((header.producer_id, header.base_sequence), (7, 20));
             assert_eq!(contents(&again), contents(&batch), "{from:?} {to:?}");

@@ -7,7 +7,7 @@ use super::stream::{RecordStream, read_varint};
 use super::{BatchError, BatchHeader};
 use crate::compression::Framing;
 
-/// The fields of a record that a topic's settings restrict.
+/// The fields of a record that topic settings restrict.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RecordSummary {
     /// The position in the batch, from 0.
