@@ -1,10 +1,10 @@
-//! Requests that name the same thing twice.
+//! Handles duplicate entries in requests.
 
 use std::collections::HashMap;
 use std::hash::Hash;
 
-/// Takes out what shares its key with others, and returns one of each: such requests contradict
-/// themselves.
+/// Removes all entries whose key occurs more than once, and returns one entry per such key. Such
+/// entries are ambiguous.
 pub fn take_repeated<T, K: Eq + Hash>(asked: &mut Vec<T>, key: impl Fn(&T) -> K) -> Vec<T> {
     let mut counts: HashMap<K, usize> = HashMap::new();
     for one in asked.iter() {

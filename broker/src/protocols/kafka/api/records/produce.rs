@@ -1,4 +1,4 @@
-//! Produce (versions 3 to 13): the answer waits for a majority.
+//! Produce (versions 3 to 13): responds once a majority of replicas has the batch.
 
 use crate::cluster::Cluster;
 use crate::coordinator::transaction::remote::is_passing;
@@ -33,12 +33,11 @@ use tidelog_storage::compression::Compression;
 use tidelog_storage::log::ProducerRejection;
 use uuid::Uuid;
 
-/// First version that knows zstd (KIP-110).
+/// First version that supports zstd (KIP-110).
 const FIRST_WITH_ZSTD: i16 = 7;
-/// First version whose clients know TRANSACTION_ABORTABLE.
+/// First version whose clients understand TRANSACTION_ABORTABLE.
 const FIRST_WITH_ABORTABLE: i16 = 11;
-/// First version whose clients leave it to the leader to add a partition to a transaction
-/// (KIP-890).
+/// First version whose clients rely on the leader to add a partition to the transaction (KIP-890).
 const FIRST_THAT_ADDS: i16 = 12;
 /// First version that names topics by id.
 const FIRST_BY_ID: i16 = 13;
@@ -55,13 +54,13 @@ impl Layout for ProduceRequest {
     );
 }
 
-/// Why a partition's records were refused, in Kafka's words.
+/// Why a partition's records were rejected, as a Kafka error.
 #[derive(Clone)]
 struct Refusal {
     error: ResponseError,
-    /// Shared by all partitions of a refused topic.
+    /// Shared by all partitions of a rejected topic.
     message: Option<StrBytes>,
-    /// Those that are to blame, where it is not the whole batch.
+    /// The invalid records, if the error is not about the whole batch.
     records: Vec<BatchIndexAndErrorMessage>,
 }
 
@@ -84,7 +83,7 @@ impl From<Refused> for Refusal {
     }
 }
 
-/// A partition's batch on its way.
+/// A partition's batch in flight.
 struct Proposed {
     index: i32,
     outcome: Result<Appending, Refusal>,
@@ -97,7 +96,7 @@ struct ProposedTopic {
     partitions: Vec<Proposed>,
 }
 
-/// Proposes everything in the order it came, then answers when all is decided.
+/// Proposes all batches in request order, then responds when all have an outcome.
 pub fn start(context: RequestContext, head: Head, request: ProduceRequest) -> Answer {
     let version = head.version;
     let timeout = Duration::from_millis(request.timeout_ms.max(1) as u64);
@@ -174,8 +173,7 @@ fn propose(
     topics
 }
 
-/// Whether the client may write in the transaction that it names. Records of none need no such
-/// right.
+/// Authorizes the transactional id. Non-transactional batches need no permission on it.
 fn check_transaction(context: &RequestContext, request: &ProduceRequest) -> Result<(), Refused> {
     let Some(id) = &request.transactional_id else {
         return Ok(());
@@ -188,7 +186,7 @@ fn check_transaction(context: &RequestContext, request: &ProduceRequest) -> Resu
     }
 }
 
-/// Whether the client may write to a topic. An id that nobody knows is no secret.
+/// Authorizes writing to a topic. An unknown topic id reveals nothing and needs no authorization.
 fn check_topic(
     context: &RequestContext,
     named: &str,
@@ -201,21 +199,21 @@ fn check_topic(
     }
 }
 
-/// Why a connection is closed: a client that expects no answer (`acks=0`) cannot be told otherwise
-/// that it has to look for the leader again.
+/// The reason for closing a connection. With `acks=0` there is no other way to make the client
+/// refresh its metadata.
 #[derive(Debug, thiserror::Error)]
-#[error("records for {topic}-{partition} that ask for no answer were refused: {error:?}")]
+#[error("records for {topic}-{partition} with acks=0 were rejected: {error:?}")]
 pub struct Unanswered {
     topic: String,
     partition: i32,
     error: ResponseError,
 }
 
-/// Waits until all is decided, however long the client would wait: it does not. So no more is under
-/// way than on a connection that gets answers.
+/// Waits for all outcomes of an `acks=0` request, without a timeout because the client is not
+/// waiting. This keeps no more batches in flight than on a connection that gets responses.
 ///
 /// # Errors
-/// The first refusal.
+/// Returns the first rejection.
 async fn unanswered(topics: Vec<ProposedTopic>, version: i16) -> Result<(), Unanswered> {
     let all = topics.into_iter().flat_map(|topic| {
         let name = topic
@@ -316,7 +314,7 @@ fn current_leader(
     )
 }
 
-/// Where leaders are, by the client's own listener.
+/// The leaders' addresses on the client's listener.
 fn endpoints(view: View<'_>, leaders: &BTreeSet<i32>) -> Vec<NodeEndpoint> {
     leaders
         .iter()
@@ -331,7 +329,7 @@ fn endpoints(view: View<'_>, leaders: &BTreeSet<i32>) -> Vec<NodeEndpoint> {
         .collect()
 }
 
-/// What a client of this version is told.
+/// Converts an error for a client of this version.
 fn refusal(error: ProduceError, version: i16) -> Refusal {
     let code = match &error {
         ProduceError::Partition(error) => return ResponseError::from(*error).into(),
@@ -381,14 +379,14 @@ fn of_batch(error: &BatchError) -> ResponseError {
     }
 }
 
-/// What a producer is told when the coordinator does not agree; as in Kafka's `ReplicaManager`.
+/// Converts a coordinator error for a producer, as in Kafka's `ReplicaManager`.
 fn of_coordinator(error: ResponseError, version: i16) -> ResponseError {
     match error {
         ResponseError::ProducerFenced => ResponseError::InvalidProducerEpoch,
         ResponseError::TransactionAbortable if version < FIRST_WITH_ABORTABLE => {
             ResponseError::InvalidTxnState
         }
-        // All clients send again after this one, and look for no other leader.
+        // All clients retry after this error without looking for another leader.
         error if is_passing(error) => ResponseError::NotEnoughReplicas,
         error => error,
     }
@@ -408,17 +406,17 @@ fn of_proposal(error: &ProposeError) -> Refusal {
         ProposeError::Rejected(rejection) => match rejection {
             ProducerRejection::OutOfOrderSequence { expected, got } => refuse(
                 ResponseError::OutOfOrderSequenceNumber,
-                format!("sequence {got} where {expected} is due"),
+                format!("received sequence {got}, expected {expected}"),
             ),
             ProducerRejection::StaleEpoch { current, got } => refuse(
                 ResponseError::InvalidProducerEpoch,
-                format!("producer epoch {got}, the current one is {current}"),
+                format!("producer epoch {got} is older than the current epoch {current}"),
             ),
             ProducerRejection::InvalidTxnState => refuse(
                 ResponseError::InvalidTxnState,
-                "the record is not part of a transaction that is under way".to_owned(),
+                "the record is not part of an ongoing transaction".to_owned(),
             ),
-            // Answers a marker, which no producer sends.
+            // Only a marker is rejected this way, and producers send none.
             ProducerRejection::CoordinatorFenced { .. } => {
                 ResponseError::TransactionCoordinatorFenced.into()
             }

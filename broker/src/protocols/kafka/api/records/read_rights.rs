@@ -1,7 +1,7 @@
-//! Which partitions of a fetch the client may read.
+//! Authorizes the partitions of a fetch.
 //!
-//! A session keeps thousands of partitions over many fetches. Once a client may read them all, the
-//! rules are asked again only when they have changed, or the session has.
+//! A session keeps thousands of partitions over many fetches. Once a client is authorized for all
+//! of them, the ACLs are evaluated again only when they or the session change.
 
 use super::fetch_session::{Asked, FIRST_WITH_IDS, SessionFetch};
 use crate::protocols::kafka::api::context::RequestContext;
@@ -11,7 +11,7 @@ use kafka_protocol::messages::FetchRequest;
 use std::collections::HashMap;
 use std::net::IpAddr;
 
-/// That somebody may read all of a session, by the rules of then.
+/// Records that a client may read all partitions of a session, under one version of the ACLs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Clearance {
     edition: u64,
@@ -29,10 +29,10 @@ impl Clearance {
     }
 }
 
-/// What is not to be read, by its place among all that is asked for, and why.
+/// The error of each rejected partition, by its position in the fetch.
 pub type Refused = HashMap<usize, ResponseError>;
 
-/// Asks for the rights that a fetch takes.
+/// Checks the permissions that a fetch requires.
 pub fn check(
     context: &RequestContext,
     version: i16,
@@ -71,8 +71,8 @@ pub fn check(
     refused
 }
 
-/// Asks once a topic. What has no name here is not read either: it may get one before it is looked
-/// for.
+/// Authorizes each topic once. An unknown topic id is rejected too, because the topic could appear
+/// between this check and the read.
 fn refused(
     asked: &[Asked],
     name_of: impl Fn(&Asked) -> Option<String>,

@@ -1,5 +1,5 @@
-//! ShareAcknowledge (versions 1 and 2): what a member of a share group has done with its records,
-//! where it does not want others (KIP-932).
+//! ShareAcknowledge (versions 1 and 2): acknowledges a share group member's records without
+//! fetching more (KIP-932).
 
 use super::share_acks::acknowledge;
 use super::share_member::{Leaders, admit, lock_ms};

@@ -1,4 +1,4 @@
-//! What members say of their records, in ShareFetch as in ShareAcknowledge.
+//! Acknowledgement handling shared by ShareFetch and ShareAcknowledge.
 
 use super::share_member::{Readable, refused};
 use crate::metadata::changes::Refused;
@@ -10,12 +10,12 @@ use kafka_protocol::error::ResponseError;
 use tidelog_proto_kafka::share_fetch::AcknowledgementBatch;
 use tokio::time::{Instant, timeout_at};
 
-/// What comes of the acknowledgements in one partition, once that is committed.
+/// The outcome of one partition's acknowledgements, available once they are committed.
 pub type Pending = (Place, BoxFuture<'static, Result<(), Refused>>);
 
-/// Acknowledges, one partition after the other. All of it counts when this returns, and is
-/// committed when what it returns is ready: for that, what is [`Unwritten`] is to be written first.
-/// An error leaves all records of that partition as they are.
+/// Applies acknowledgements, partition by partition. They are in effect when this returns, and
+/// committed when the returned futures complete, which requires writing each [`Unwritten`] first.
+/// An error leaves all records of that partition unchanged.
 pub async fn acknowledge(
     context: &RequestContext,
     session: &ShareSession,
@@ -42,13 +42,15 @@ pub async fn acknowledge(
                         outcome
                     }
                     Ok(None) => {
-                        let why = "the group has had no records of this partition".to_owned();
+                        let why =
+                            "the group has not fetched any records from this partition".to_owned();
                         Box::pin(std::future::ready(Err(ShareError::InvalidState(why))))
                     }
                     Err(error) => Box::pin(std::future::ready(Err(error))),
                 };
                 Box::pin(async move {
-                    // The answer has records of other partitions, too, whose locks run.
+                    // Bound the wait, because the response also has records of other partitions
+                    // whose locks are running.
                     let acknowledged = timeout_at(deadline, acknowledged).await;
                     let acknowledged = acknowledged.unwrap_or(Err(ShareError::Lost));
                     acknowledged.map_err(|error| refused(&error))
@@ -61,8 +63,8 @@ pub async fn acknowledge(
     (pending, all_unwritten)
 }
 
-/// Checks the acknowledgements of one partition by Kafka's rules: batches in order, with one type
-/// for all of their records or one for each.
+/// Validates one partition's acknowledgements as Kafka does: batches are in offset order, each with
+/// one type for all its records or one type per record.
 fn understood(
     batches: &[AcknowledgementBatch],
     is_renewal: bool,
@@ -72,12 +74,12 @@ fn understood(
     let each = batches.iter().map(|batch| {
         let (first, last) = (batch.first_offset, batch.last_offset);
         if first < next || last < first {
-            return Err(invalid("Acknowledgements are in the order of offsets."));
+            return Err(invalid("Acknowledgement batches must be in offset order."));
         }
         next = last.saturating_add(1);
         let said = &batch.acknowledge_types;
         if said.is_empty() || (said.len() > 1 && last - first != said.len() as i64 - 1) {
-            let why = "A batch has one type of acknowledgement, or one for each record.";
+            let why = "A batch must have one acknowledgement type, or one for each record.";
             return Err(invalid(why));
         }
         let types = said.iter().map(|said| match said {
@@ -86,8 +88,8 @@ fn understood(
             2 => Ok(AcknowledgeType::Release),
             3 => Ok(AcknowledgeType::Reject),
             4 if is_renewal => Ok(AcknowledgeType::Renew),
-            4 => Err(invalid("Only a request with IsRenewAck renews.")),
-            _ => Err(invalid("There is no such type of acknowledgement.")),
+            4 => Err(invalid("Renew acknowledgements require IsRenewAck.")),
+            _ => Err(invalid("Unknown acknowledgement type.")),
         });
         Ok(Acknowledgement {
             first,
@@ -129,7 +131,7 @@ mod tests {
             vec![batch(0, 0, &[4])],
         ];
         for batches in refused {
-            let error = understood(&batches, false).expect_err("refused").error;
+            let error = understood(&batches, false).expect_err("rejected").error;
             assert_eq!(error, ResponseError::InvalidRequest, "{batches:?}");
         }
         let renewed = understood(&[batch(0, 1, &[4, 1])], true).expect("a renewal");

@@ -1,8 +1,9 @@
-//! ShareFetch (versions 1 and 2): takes the acknowledgements of a member of a share group, and
-//! hands it more records (KIP-932, KIP-1206, KIP-1222).
+//! ShareFetch (versions 1 and 2): applies a share group member's acknowledgements and acquires more
+//! records for it (KIP-932, KIP-1206, KIP-1222).
 //!
-//! Both are written as one change where they can be: acknowledgements wait for the next hand-out,
-//! at most until there is an answer. `BatchSize` is a wish that nothing here would gain by.
+//! Both are written as one change if possible: acknowledgements are deferred until the next
+//! acquisition, at the latest until the response. `BatchSize` is only a hint and is ignored,
+//! because it would bring no benefit here.
 
 use super::share_acks::{Pending, acknowledge};
 use super::share_fetch_encode::{ShareAnswer, SharePartition, encode};
@@ -20,11 +21,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidelog_proto_kafka::ShareFetchRequest;
 
-/// Longest a fetch waits, whatever the client asks for.
+/// The longest that a fetch waits, regardless of the request.
 const WAIT_MAX_MS: i32 = 60_000;
-/// Records in one answer at most, whatever the client asks for; a single batch may be larger.
+/// The most record bytes in one response, regardless of the request. A single batch may be larger.
 const RESPONSE_MAX_BYTES: i32 = 55 << 20;
-/// How `ShareAcquireMode` counts records.
+/// The values of `ShareAcquireMode`.
 const BATCH_OPTIMIZED: i8 = 0;
 const RECORD_LIMIT: i8 = 1;
 
@@ -72,7 +73,8 @@ async fn serve(
             return Err(SessionError::NotFound.into());
         }
         if epoch == FIRST_EPOCH {
-            // As Kafka's, the first answer has all partitions, so that who asked sees them served.
+            // As in Kafka, the first response lists all partitions, so that the client sees that
+            // they are served.
             for place in session.places() {
                 put(&mut told, place);
             }
@@ -89,7 +91,7 @@ async fn serve(
     })
 }
 
-/// What can be wrong with a request by itself.
+/// Validates the request on its own, without any state.
 fn check(request: &ShareFetchRequest) -> Result<(), Refused> {
     let invalid = |why: &str| Err(Refused::new(ResponseError::InvalidRequest, why));
     let wants = [
@@ -100,16 +102,16 @@ fn check(request: &ShareFetchRequest) -> Result<(), Refused> {
     ];
     if request.is_renew_ack && wants != [0; 4] {
         return invalid(
-            "With IsRenewAck nothing is fetched: MaxBytes, MinBytes, MaxRecords and MaxWaitMs are 0.",
+            "MaxBytes, MinBytes, MaxRecords and MaxWaitMs must be 0 if IsRenewAck is set.",
         );
     }
     if ![BATCH_OPTIMIZED, RECORD_LIMIT].contains(&request.share_acquire_mode) {
-        return invalid("There is no such ShareAcquireMode.");
+        return invalid("Unknown ShareAcquireMode.");
     }
     let mut partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
     let says = partitions.any(|partition| !partition.acknowledgement_batches.is_empty());
     if request.share_session_epoch == FIRST_EPOCH && says {
-        return invalid("The first request of a session has nothing to acknowledge.");
+        return invalid("The first request of a session must not contain acknowledgements.");
     }
     Ok(())
 }
@@ -150,7 +152,7 @@ async fn session(
             Ok(session)
         }
         Err(error) => {
-            // The client tries again at once.
+            // Delay the error, because the client retries immediately.
             tokio::time::sleep(wait(request)).await;
             Err(error.into())
         }
@@ -162,7 +164,7 @@ fn wait(request: &ShareFetchRequest) -> Duration {
     Duration::from_millis(u64::from(wait_ms.unsigned_abs()))
 }
 
-/// The acknowledgements that came with the request.
+/// Takes the acknowledgements out of the request.
 fn take_said(
     request: &mut ShareFetchRequest,
 ) -> Vec<(
@@ -180,10 +182,10 @@ fn take_said(
     said.filter(|(_, batches)| !batches.is_empty()).collect()
 }
 
-/// What the client is told of each partition.
+/// The result for each partition.
 type Told = BTreeMap<Place, SharePartition>;
 
-/// Hands out records of the session's partitions, as far as the client may read them.
+/// Acquires records from the session's partitions that the client may read.
 async fn fetch(
     context: &RequestContext,
     session: &ShareSession,
@@ -249,7 +251,7 @@ fn put(told: &mut Told, place: Place) -> &mut SharePartition {
     })
 }
 
-/// Waits for what came of the acknowledgements, and puts the answer together.
+/// Waits for the outcomes of the acknowledgements and builds the response.
 async fn tell(context: &RequestContext, mut told: Told, pending: Vec<Pending>) -> ShareAnswer {
     for (place, outcome) in pending {
         put(&mut told, place).unacknowledged = outcome.await.err();

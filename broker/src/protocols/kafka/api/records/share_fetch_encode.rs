@@ -1,4 +1,4 @@
-//! Encodes the answer to a ShareFetch. All versions are alike, and flexible.
+//! Encodes a ShareFetch response. All versions have the same flexible layout.
 
 use super::pieces::Pieces;
 use crate::metadata::BrokerMeta;
@@ -11,12 +11,12 @@ use uuid::Uuid;
 
 #[derive(Debug, Default)]
 pub struct ShareAnswer {
-    /// Why there is nothing else.
+    /// The top-level error. If it is set, the rest is empty.
     pub refused: Option<Refused>,
     pub lock_ms: i32,
     /// By topic and partition.
     pub topics: Vec<(Uuid, Vec<SharePartition>)>,
-    /// Where the leaders are that are named as `leader`.
+    /// The addresses of the leaders named in `leader`.
     pub endpoints: Vec<BrokerMeta>,
 }
 
@@ -24,9 +24,9 @@ pub struct ShareAnswer {
 pub struct SharePartition {
     pub index: i32,
     pub refused: Option<Refused>,
-    /// Why its acknowledgements were not taken.
+    /// Why the partition's acknowledgements were rejected.
     pub unacknowledged: Option<Refused>,
-    /// With the epoch.
+    /// The current leader and its epoch.
     pub leader: Option<(i32, i32)>,
     pub acquired: Acquired,
 }
@@ -50,7 +50,7 @@ pub fn encode(head: Head, answer: ShareAnswer) -> anyhow::Result<Reply> {
     Ok(out.finish())
 }
 
-/// Code and message.
+/// Writes an error code and message.
 fn put_error(out: &mut Pieces, refused: Option<&Refused>) {
     out.buffer
         .put_i16(refused.map_or(0, |refused| refused.error.code()));

@@ -1,4 +1,4 @@
-//! What ShareFetch and ShareAcknowledge have in common: who may ask, and who leads what.
+//! Authorization and leader redirection shared by ShareFetch and ShareAcknowledge.
 
 use super::fetch::endpoints;
 use crate::metadata::changes::Refused;
@@ -15,13 +15,14 @@ use std::collections::HashMap;
 use tidelog_replication::BrokerId;
 use uuid::Uuid;
 
-/// Clients make their member ids themselves.
+/// Clients generate their own member ids.
 const MEMBER_ID_LENGTH_MAX: usize = 36;
 
-/// Group and member id of a request, if there are share groups and the client may be in this one.
+/// Returns the request's group and member id, if share groups are enabled and the client may read
+/// the group.
 ///
 /// # Errors
-/// That of the whole answer.
+/// Returns the top-level error of the response.
 pub fn admit<'a>(
     context: &RequestContext,
     group: Option<&'a StrBytes>,
@@ -32,18 +33,18 @@ pub fn admit<'a>(
     if image.feature_level(SHARE_VERSION) == 0 {
         return Err(Refused::new(
             ResponseError::UnsupportedVersion,
-            "The feature share.version is at level 0. Once every broker knows it, raise it with \
-             `tidelog cluster feature set share.version 1`.",
+            "The feature share.version is at level 0. Once every broker supports it, raise it \
+             with `tidelog cluster feature set share.version 1`.",
         ));
     }
-    let group = group.ok_or_else(|| invalid("A share group has an id."))?;
+    let group = group.ok_or_else(|| invalid("The share group id is missing."))?;
     context.demand(Operation::Read, Resource::Group, group)?;
     let member = member.filter(|id| (1..=MEMBER_ID_LENGTH_MAX).contains(&id.chars().count()));
-    let member = member.ok_or_else(|| invalid("A member id has 1 to 36 characters."))?;
+    let member = member.ok_or_else(|| invalid("The member id must have 1 to 36 characters."))?;
     Ok((group, member))
 }
 
-/// Which topics the client may read; each is asked for once.
+/// Caches which topics the client may read, so that each is authorized once.
 pub struct Readable<'a> {
     context: &'a RequestContext,
     image: &'a MetadataImage,
@@ -60,11 +61,11 @@ impl<'a> Readable<'a> {
     }
 
     /// # Errors
-    /// There is no such topic, or the client may not read it.
+    /// Fails if the topic does not exist or the client may not read it.
     pub fn check(&mut self, topic: Uuid) -> Result<(), Refused> {
         let asked = self.known.entry(topic).or_insert_with(|| {
             let Some(topic) = self.image.topic_by_id(topic) else {
-                let why = "There is no topic with this id.";
+                let why = "No topic has this id.";
                 return Err(Refused::new(ResponseError::UnknownTopicId, why));
             };
             self.context.demand_by_id(Operation::Read, &topic.name)
@@ -73,7 +74,7 @@ impl<'a> Readable<'a> {
     }
 }
 
-/// The leaders that a client is told of as it asked another broker.
+/// Collects the leaders to which a response redirects the client.
 pub struct Leaders<'a> {
     context: &'a RequestContext,
     image: &'a MetadataImage,
@@ -89,7 +90,7 @@ impl<'a> Leaders<'a> {
         }
     }
 
-    /// Leader and epoch, where the error is that this broker does not lead.
+    /// Returns the leader and its epoch, if the error means that this broker is not the leader.
     pub fn instead(&mut self, (topic, partition): Place, error_code: i16) -> Option<(i32, i32)> {
         let elsewhere = [
             ResponseError::NotLeaderOrFollower,
@@ -110,13 +111,13 @@ impl<'a> Leaders<'a> {
         Some((known.leader.0, known.epoch))
     }
 
-    /// Where they are, by the client's own listener.
+    /// The leaders' addresses on the client's listener.
     pub fn endpoints(self) -> Vec<BrokerMeta> {
         endpoints(View::of(self.context, self.image), self.told.into_iter())
     }
 }
 
-/// For how long records are a member's.
+/// The group's record lock duration.
 pub fn lock_ms(context: &RequestContext, group: &str) -> i32 {
     let settings = context.broker.cluster.settings();
     settings.group(group).share_record_lock_duration_ms

@@ -1,4 +1,4 @@
-//! What the requests about rules (Kafka's ACLs) have in common.
+//! Code shared by the ACL APIs.
 
 use crate::metadata::changes::Refused;
 use crate::protocols::kafka::api::context::RequestContext;
@@ -8,24 +8,24 @@ use crate::security::{Operation, Pattern, Patterns, Resource, RuleFilter};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 
-/// A rule, or a filter for some.
+/// The layout of an ACL or an ACL filter.
 pub const ACL: &[Field] = &[INT8, STRING, INT8, STRING, STRING, INT8, INT8];
 
-/// Kafka's number that stands for all others.
+/// Kafka's wildcard value in filters.
 const ANY: i8 = 1;
-/// Kafka's numbers of patterns (`PatternType`).
+/// Kafka's `PatternType` codes.
 const MATCH: i8 = 2;
 pub const LITERAL: i8 = 3;
 pub const PREFIXED: i8 = 4;
-/// Kafka's numbers of what a rule does (`AclPermissionType`).
+/// Kafka's `AclPermissionType` codes.
 pub const DENY: i8 = 2;
 pub const ALLOW: i8 = 3;
 
-/// Answered as by a Kafka without an authorizer, which MirrorMaker 2 and others take for "there are
-/// no ACLs here".
+/// Checks that authorization is enabled. If not, responds like Kafka without an authorizer, which
+/// MirrorMaker 2 and other tools treat as "no ACLs".
 ///
 /// # Errors
-/// SECURITY_DISABLED, with that text.
+/// SECURITY_DISABLED, with `text` as the message.
 pub fn check_enabled(context: &RequestContext, text: &str) -> Result<(), Refused> {
     match context.broker.access.is_on() {
         true => Ok(()),
@@ -48,10 +48,10 @@ pub fn permission_type(denies: bool) -> i8 {
     if denies { DENY } else { ALLOW }
 }
 
-/// What a client looks for.
+/// Parses an ACL filter.
 ///
 /// # Errors
-/// INVALID_REQUEST for numbers that stand for nothing.
+/// INVALID_REQUEST for unknown codes.
 pub fn filter(asked: &DeleteAclsFilter) -> Result<RuleFilter, Refused> {
     let unknown = |what: &str, number: i8| invalid(format!("Unknown {what} {number}."));
     let patterns = match asked.pattern_type_filter {

@@ -1,5 +1,5 @@
-//! AlterClientQuotas (versions 0 and 1): each entity's quotas are checked and changed together, and
-//! those of others whatever comes of them.
+//! AlterClientQuotas (versions 0 and 1): the quotas of each entity are validated and changed
+//! together, independently of other entities.
 
 use super::quota_entities::{ADDRESS, CLIENT, USER};
 use crate::metadata::access::quotas::{AlterQuotas, Entity, QuotaRecord, Whose};
@@ -77,8 +77,8 @@ fn invalid(reason: impl Into<String>) -> Refused {
     Refused::new(ResponseError::InvalidRequest, reason)
 }
 
-/// The changes of each entity, or why there are none. An entity that comes twice is answered once,
-/// and not changed: it would depend on the order.
+/// Returns each entity's changes or its error. A duplicate entity is reported once and not changed,
+/// because the result would depend on the order.
 fn check(entries: &[EntryData]) -> Vec<(&EntryData, Result<Vec<QuotaRecord>, Refused>)> {
     let mut results: Vec<(&EntryData, Result<Vec<QuotaRecord>, Refused>)> = Vec::new();
     let mut places = HashMap::new();
@@ -94,7 +94,7 @@ fn check(entries: &[EntryData]) -> Vec<(&EntryData, Result<Vec<QuotaRecord>, Ref
     results
 }
 
-/// An entity as Kafka shows it.
+/// Formats an entity as Kafka does.
 fn shown(entity: &[EntityData]) -> String {
     let parts = entity.iter().map(|part| {
         let name = part.entity_name.as_ref().map_or("null", |name| name);
@@ -162,7 +162,7 @@ fn entity(parts: &[EntityData]) -> Result<Entity, Refused> {
             "Invalid quota entity combination, IP entity should not be combined with User or \
              ClientId",
         )),
-        // Names of hosts are nothing to rely on: each broker might find another address.
+        // Host names are rejected, because brokers might resolve them differently.
         Some(Whose::Of(address)) if address.parse::<IpAddr>().is_err() => {
             Err(invalid(format!("{address} is not a valid IP address.")))
         }
@@ -170,7 +170,7 @@ fn entity(parts: &[EntityData]) -> Result<Entity, Refused> {
     }
 }
 
-/// The new limit; `None` takes it back.
+/// Returns the new limit. `None` removes it.
 fn limit(quotas: &[Quota], change: &OpData) -> Result<Option<f64>, Refused> {
     if change.remove {
         return Ok(None);

@@ -1,7 +1,7 @@
-//! AlterUserScramCredentials (version 0): makes users, changes their passwords, takes them back.
+//! AlterUserScramCredentials (version 0): creates users, changes their passwords and deletes them.
 //!
-//! A client sends its user's password salted, from which the broker makes what it keeps. A restore
-//! sends the keys themselves, in a tagged field ([`scram_keys`]).
+//! A client sends the salted password, from which the broker derives the keys that it stores. A
+//! restore sends the keys themselves, in a tagged field ([`scram_keys`]).
 
 use crate::cluster::Cluster;
 use crate::metadata::access::tokens::AlterTokens;
@@ -28,7 +28,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidelog_proto_kafka::scram_keys::{self, ScramKeys};
 
-/// Every client that names a user is sent its salt before it has authenticated.
+/// The salt is bounded because it is sent to any client that names the user, before authentication.
 const SALT_BYTES_MAX: usize = 1024;
 
 impl Layout for AlterUserScramCredentialsRequest {
@@ -41,7 +41,7 @@ impl Layout for AlterUserScramCredentialsRequest {
     );
 }
 
-/// What is asked for a user.
+/// The requested change for one user.
 struct Change {
     user: String,
     record: Result<CredentialRecord, Refused>,
@@ -60,7 +60,7 @@ pub async fn handle(
             all_refused(deleted.chain(set), &refused)
         }
         Ok(()) => {
-            // That takes time for each, which only they get who may do so.
+            // Deriving keys is expensive, so do it only after authorization.
             let mut changes = read(&request);
             let mut results = take_refused(&mut changes);
             results.extend(apply(context, changes).await);
@@ -103,7 +103,7 @@ fn to_set(upsertion: &ScramCredentialUpsertion) -> Result<CredentialRecord, Refu
     let key_bytes = credential::hash_bytes(hash);
     let credential = if let Some(field) = upsertion.unknown_tagged_fields.get(&scram_keys::TAG) {
         let keys = ScramKeys::decode(field, key_bytes);
-        let keys = keys.ok_or_else(|| unacceptable("The keys are not of this mechanism"))?;
+        let keys = keys.ok_or_else(|| unacceptable("The keys do not match the SCRAM mechanism"))?;
         Credential {
             salt: keys.salt,
             stored_key: keys.stored_key,
@@ -114,7 +114,9 @@ fn to_set(upsertion: &ScramCredentialUpsertion) -> Result<CredentialRecord, Refu
         let salt = upsertion.salt.to_vec();
         credential::of_salted(&upsertion.salted_password, salt, iterations, hash)
     } else {
-        return Err(unacceptable("The salted password is not of this mechanism"));
+        return Err(unacceptable(
+            "The salted password does not match the SCRAM mechanism",
+        ));
     };
     if credential.salt.len() > SALT_BYTES_MAX {
         return Err(unacceptable("The salt is too long"));
@@ -140,7 +142,7 @@ fn check(user: &str, mechanism: i8) -> Result<ScramHash, Refused> {
     }
 }
 
-/// Takes out what cannot be done, whatever users there are.
+/// Removes the changes that are invalid regardless of which users exist, and returns their errors.
 fn take_refused(changes: &mut Vec<Change>) -> Vec<AlterUserScramCredentialsResult> {
     let repeated = take_repeated(changes, |change| change.user.clone());
     let twice = Refused::new(
@@ -172,7 +174,7 @@ async fn apply(
         changes: records.collect(),
         first: false,
     };
-    // In a task of its own: a user that removes itself loses the connection of this request.
+    // Use a separate task, because a user that deletes itself loses this request's connection.
     let altered = tokio::spawn(alter(context.broker.cluster.clone(), command)).await;
     let failed = |_| {
         Refused::new(
@@ -229,7 +231,7 @@ fn users(changes: &[Change]) -> impl Iterator<Item = &str> {
     changes.iter().map(|change| &*change.user)
 }
 
-/// One a user, as in Kafka.
+/// Returns one error per user, as in Kafka.
 fn all_refused<'a>(
     users: impl Iterator<Item = &'a str>,
     refused: &Refused,

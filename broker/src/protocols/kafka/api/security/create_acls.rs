@@ -1,4 +1,4 @@
-//! CreateAcls (versions 1 to 3): new rules. Each is made or refused by itself.
+//! CreateAcls (versions 1 to 3): each ACL is created or rejected individually.
 
 use super::acls::{ACL, ALLOW, DENY, LITERAL, PREFIXED, check_enabled, invalid};
 use crate::metadata::access::rules;
@@ -52,8 +52,8 @@ async fn create(
     Ok(each.collect())
 }
 
-/// What is asked for, if it can be a rule. As in Kafka, one may name an operation that such a
-/// resource does not know, and a prefix may begin with a star: both are for nothing.
+/// Validates a requested ACL. As in Kafka, it may name an operation that the resource type does not
+/// have, and a prefix may begin with `*`. Neither has any effect.
 fn rule(asked: &AclCreation) -> Result<Rule, Refused> {
     let name = asked.resource_name.to_string();
     let resource = Resource::of_number(asked.resource_type);
@@ -92,7 +92,7 @@ fn rule(asked: &AclCreation) -> Result<Rule, Refused> {
     let host = asked.host.to_string();
     if !hosts::is_sayable(&host) {
         return Err(invalid(format!(
-            "{host:?} is no host: give an IP address, a network such as 10.0.0.0/8, or *"
+            "{host:?} is not a valid host: use an IP address, a network such as 10.0.0.0/8, or *"
         )));
     }
     Ok(Rule {
@@ -149,7 +149,10 @@ mod tests {
                 asked().with_principal(text("ann")),
                 "Could not parse principal from `ann`",
             ),
-            (asked().with_host(text("10.0.0.0/33")), "is no host"),
+            (
+                asked().with_host(text("10.0.0.0/33")),
+                "is not a valid host",
+            ),
         ] {
             let refused = rule(&asked).unwrap_err();
             assert!(refused.message.contains(says), "{}", refused.message);

@@ -1,5 +1,4 @@
-//! CreateDelegationToken (versions 1 to 3): makes a token, for the client itself or for somebody
-//! else.
+//! CreateDelegationToken (versions 1 to 3): creates a token for the client or for another user.
 
 use super::delegation_tokens::{NO_TIME, USER, change, may_ask, of_requester, secret};
 use crate::clock::now_ms;
@@ -14,8 +13,8 @@ use prost::Message as _;
 use std::collections::BTreeMap;
 use uuid::Uuid;
 
-/// Every broker keeps all tokens, and everybody may make some: those that one user has made may
-/// take so much together, which is about 20,000 without renewers.
+/// The limit on the total size of one requester's tokens: about 20,000 tokens without renewers.
+/// Every broker stores all tokens, and any user can create them.
 const BYTES_MAX: usize = 4 << 20;
 
 impl Layout for CreateDelegationTokenRequest {
@@ -62,7 +61,7 @@ pub async fn handle(
     }
 }
 
-/// The token and its HMAC.
+/// Returns the token and its HMAC.
 async fn create(
     context: &RequestContext,
     request: &CreateDelegationTokenRequest,
@@ -112,7 +111,7 @@ async fn create(
     Ok((token, hmac))
 }
 
-/// Whether whoever asks for `new` may have another one like that.
+/// Whether the requester of `new` stays within the size limit.
 fn has_room(tokens: &BTreeMap<String, TokenRecord>, new: &TokenRecord) -> bool {
     let of_requester = tokens.values().filter(|t| t.requester == new.requester);
     let bytes: usize = of_requester.map(TokenRecord::encoded_len).sum();

@@ -1,4 +1,4 @@
-//! What the APIs of delegation tokens have in common (KIP-48).
+//! Code shared by the delegation token APIs (KIP-48).
 
 use crate::clock::now_ms;
 use crate::metadata::access::tokens::{AlterTokens, TokenRecord};
@@ -10,13 +10,13 @@ use crate::security::{Principal, tokens};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::protocol::StrBytes;
 
-/// The type of all principals that there are.
+/// The only principal type.
 pub const USER: &str = "User";
-/// In place of a time, where there is an error.
+/// The timestamp in an error response.
 pub const NO_TIME: i64 = -1;
 const FIRST_WITH_REQUESTER: i16 = 3;
 
-/// A field about who has made a token, which older versions do not have (KIP-373).
+/// A field about the token's requester, which older versions do not have (KIP-373).
 pub fn of_requester(version: i16, value: &str) -> StrBytes {
     match version {
         FIRST_WITH_REQUESTER.. => text(value),
@@ -24,11 +24,12 @@ pub fn of_requester(version: i16, value: &str) -> StrBytes {
     }
 }
 
-/// The secret that tokens are made of, for a client that may ask about them: one that has proved
-/// who it is, and not by a token, with which it could get others for ever.
+/// Returns the secret from which tokens are derived, if the client may use the token APIs. The
+/// client must have authenticated, and not with a token, or it could obtain new tokens
+/// indefinitely.
 ///
 /// # Errors
-/// When it may not, or there is no secret.
+/// Fails if the client may not use tokens, or no secret is configured.
 pub fn secret(context: &RequestContext) -> Result<&str, ResponseError> {
     may_ask(context)?;
     let fixed = &context.broker.cluster.config.fixed;
@@ -38,10 +39,10 @@ pub fn secret(context: &RequestContext) -> Result<&str, ResponseError> {
     }
 }
 
-/// Whether the client may ask about tokens.
+/// Checks that the client may use the token APIs.
 ///
 /// # Errors
-/// When it may not.
+/// Fails if the client is anonymous or authenticated with a token.
 pub fn may_ask(context: &RequestContext) -> Result<(), ResponseError> {
     let session = &context.session;
     let is_somebody = session.principal != Principal::anonymous();
@@ -51,10 +52,10 @@ pub fn may_ask(context: &RequestContext) -> Result<(), ResponseError> {
     }
 }
 
-/// The token with that HMAC, which another broker may just have made.
+/// Finds the token with this HMAC, which another broker may have just created.
 ///
 /// # Errors
-/// When there is none.
+/// Fails if the token does not exist.
 pub async fn find(context: &RequestContext, hmac: &[u8]) -> Result<TokenRecord, ResponseError> {
     let secret = secret(context)?;
     let cluster = &context.broker.cluster;
@@ -70,7 +71,7 @@ pub async fn find(context: &RequestContext, hmac: &[u8]) -> Result<TokenRecord, 
 /// Checks that the client may change a token.
 ///
 /// # Errors
-/// When it is neither the owner nor one of those who may renew it.
+/// Fails if the client is neither the owner nor a renewer.
 pub fn check_renewer(context: &RequestContext, token: &TokenRecord) -> Result<(), ResponseError> {
     let name = context.session.principal.name();
     match token.owner == name || token.renewers.iter().any(|renewer| renewer == name) {
@@ -79,10 +80,10 @@ pub fn check_renewer(context: &RequestContext, token: &TokenRecord) -> Result<()
     }
 }
 
-/// Checks that a token's time is not over.
+/// Checks that a token has not expired.
 ///
 /// # Errors
-/// When it is.
+/// DELEGATION_TOKEN_EXPIRED if it has.
 pub fn check_time(token: &TokenRecord) -> Result<(), ResponseError> {
     match token.expires_at > now_ms() {
         true => Ok(()),
@@ -93,7 +94,7 @@ pub fn check_time(token: &TokenRecord) -> Result<(), ResponseError> {
 /// Changes tokens.
 ///
 /// # Errors
-/// When one of them is gone, or the metadata cannot be changed.
+/// Fails if a token no longer exists, or the metadata cannot be changed.
 pub async fn change(context: &RequestContext, change: AlterTokens) -> Result<(), ResponseError> {
     let changed = propose(&context.broker.cluster, Command::AlterTokens(change)).await;
     let reply = changed.map_err(|refused| refused.error)?;

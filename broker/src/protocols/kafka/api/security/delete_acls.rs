@@ -1,4 +1,4 @@
-//! DeleteAcls (versions 1 to 3): takes away the rules that filters find, and says which.
+//! DeleteAcls (versions 1 to 3): deletes the ACLs that match the filters, and lists them.
 
 use super::acls::{ACL, check_enabled, filter, pattern_type, permission_type};
 use crate::metadata::access::rules;
@@ -42,7 +42,7 @@ pub async fn handle(
 
 type Deleted = Vec<(Arc<Rule>, Result<(), Refused>)>;
 
-/// What each filter has found, and what came of it.
+/// Returns the ACLs that each filter matched, with the result of deleting each.
 async fn delete(
     context: &RequestContext,
     asked: &[DeleteAclsFilter],
@@ -52,7 +52,7 @@ async fn delete(
     let cluster = &context.broker.cluster;
     let current = cluster.node.catch_up_with_metadata(CATCH_UP_LIMIT).await;
     current.map_err(|_| {
-        let message = "The controller could not be asked which rules there are; try again.";
+        let message = "The controller could not be reached to list the current ACLs; try again.";
         Refused::new(ResponseError::NotController, message)
     })?;
     let known = cluster.metadata.load().access.rules.clone();
@@ -72,14 +72,14 @@ async fn delete(
     let removed = rules::remove(cluster, all.collect()).await;
     let each = found.into_iter().map(|found| {
         let found = found?.into_iter();
-        // Somebody else may have been faster.
+        // Omit ACLs that a concurrent request has already deleted.
         let own = found.filter_map(|rule| Some((rule.clone(), removed.get(&rule)?.clone())));
         Ok(own.collect())
     });
     Ok(each.collect())
 }
 
-/// An upper bound of what [`matching`] takes in the response.
+/// An upper bound on the size of [`matching`] in the response.
 fn encoded_size(rule: &Rule) -> usize {
     16 + rule.pattern.name().len() + rule.principal.len() + rule.host.len()
 }

@@ -1,4 +1,4 @@
-//! DescribeAcls (versions 1 to 3): the rules that a filter finds.
+//! DescribeAcls (versions 1 to 3): lists the ACLs that match a filter.
 
 use super::acls::{ACL, check_enabled, filter, pattern_type, permission_type};
 use crate::metadata::changes::{CATCH_UP_LIMIT, Refused};
@@ -48,13 +48,13 @@ async fn find(
             .with_permission_type(request.permission_type),
     )?;
     let cluster = &context.broker.cluster;
-    // Tools list what they have just changed, and may ask another broker. Without a leader of the
-    // metadata nothing has changed.
+    // Catch up first, because tools list the ACLs that they have just changed, possibly at another
+    // broker. Without a metadata leader, nothing can have changed.
     let _ = cluster.node.catch_up_with_metadata(CATCH_UP_LIMIT).await;
     Ok(filter.among(&cluster.metadata.load().access.rules))
 }
 
-/// Rules are in the order of what they are for.
+/// Groups ACLs by resource. They are already sorted by it.
 fn by_resource(rules: &[Arc<Rule>]) -> Vec<DescribeAclsResource> {
     let place = |rule: &Arc<Rule>| (rule.resource, rule.pattern.clone());
     let each = rules.chunk_by(|one, other| place(one) == place(other));

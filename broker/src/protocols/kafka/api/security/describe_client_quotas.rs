@@ -1,4 +1,4 @@
-//! DescribeClientQuotas (versions 0 and 1): the quotas that are set, by whom they are for.
+//! DescribeClientQuotas (versions 0 and 1): lists the configured quotas by entity.
 
 use super::quota_entities::{ADDRESS, part, parts};
 use crate::metadata::access::quotas::{Entity, Quotas, Whose};
@@ -13,7 +13,7 @@ use kafka_protocol::messages::describe_client_quotas_response::{EntityData, Entr
 use kafka_protocol::messages::{DescribeClientQuotasRequest, DescribeClientQuotasResponse};
 use kafka_protocol::protocol::StrBytes;
 
-/// Ways in which a part of an entity may match.
+/// The match types of a filter component.
 const EXACT: i8 = 0;
 const DEFAULT: i8 = 1;
 const SPECIFIED: i8 = 2;
@@ -42,10 +42,10 @@ pub async fn handle(
     }
 }
 
-/// A part that entities have to have.
+/// A filter component that entities must match.
 struct Wanted<'a> {
     name: &'a str,
-    /// None: whosever it is.
+    /// `None` matches any name.
     whose: Option<Whose>,
 }
 
@@ -147,7 +147,7 @@ mod tests {
         }
     }
 
-    /// What a filter finds, each entity as `NAME=WHOSE` with `*` for the default.
+    /// The entities that a filter matches, each as `TYPE=NAME` with `*` for the default.
     fn found(strict: bool, filter: &[(&str, i8, Option<&str>)]) -> Result<Vec<String>, Refused> {
         let named = |name: &str| Some(Whose::Of(name.to_owned()));
         let default = || Some(Whose::Default);
@@ -236,7 +236,7 @@ mod tests {
                 "should not be used with user",
             ),
         ] {
-            let refused = found(false, &filter).expect_err("refused");
+            let refused = found(false, &filter).expect_err("rejected");
             assert_eq!(refused.error.code(), error, "{refused:?}");
             assert!(refused.message.contains(part), "{refused:?}");
         }

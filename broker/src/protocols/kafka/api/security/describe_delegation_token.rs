@@ -1,5 +1,5 @@
-//! DescribeDelegationToken (versions 1 to 3): lists the tokens that the client may see, with what
-//! lets in by them.
+//! DescribeDelegationToken (versions 1 to 3): lists the tokens that the client may describe,
+//! including their HMACs.
 
 use super::delegation_tokens::{USER, of_requester, secret};
 use crate::metadata::access::tokens::TokenRecord;
@@ -44,7 +44,7 @@ fn user_names(owners: &[DescribeDelegationTokenOwner]) -> HashSet<&str> {
     users.map(|owner| owner.principal_name.as_str()).collect()
 }
 
-/// Whether a token is one of these owners', or of anybody where none are given.
+/// Whether one of `owners` is the token's owner, requester or renewer. True if no owners are given.
 fn is_asked(token: &TokenRecord, owners: Option<&HashSet<&str>>) -> bool {
     owners.is_none_or(|owners| users(token).any(|user| owners.contains(user)))
 }

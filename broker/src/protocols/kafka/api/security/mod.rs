@@ -1,4 +1,4 @@
-//! Rules, and what else says who may do what.
+//! APIs for SASL, ACLs, SCRAM credentials, delegation tokens and quotas.
 
 mod acls;
 mod alter_client_quotas;
