@@ -1,4 +1,4 @@
-//! Why a call takes so long: what failed so far, and who wants to hear of it.
+//! Tracks why a call is slow, and reports it to the application's wait hook.
 
 use crate::config::ClientConfig;
 use crate::error::Error;
@@ -9,21 +9,21 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
-/// Hears why calls of this crate are not done yet, so that a person can be told. Without one, calls
-/// wait in silence until they succeed or give up.
+/// Is notified of why calls of this crate have not completed yet, for example to inform a user.
+/// Without a hook, calls wait silently until they succeed or time out.
 pub trait WaitHook: Debug + Send + Sync {
-    /// How long something may take before it is told of.
+    /// How long an operation may take before it is reported.
     fn patience(&self) -> Duration {
         Duration::from_secs(3)
     }
 
-    /// Something is tried for `waited` by now, and this is why it is not done. Comes again with
-    /// every further failure, whether the cause is the same or another, and from several tasks at
-    /// once. It must not block.
+    /// Called when an operation has been running for `waited`, with the current cause. It is called
+    /// again on every further failure, possibly with the same cause and from several tasks at once.
+    /// It must not block.
     fn waits(&self, waited: Duration, cause: &Error);
 }
 
-/// The client's hook, if it has one.
+/// The client's wait hook, if any.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Waits(Option<Arc<dyn WaitHook>>);
 
@@ -32,7 +32,7 @@ impl Waits {
         Waits(config.wait_hook.clone())
     }
 
-    /// Tells of a failure of what is tried since `since`.
+    /// Reports a failure of an operation that started at `since`, if it has taken long enough.
     pub(crate) fn tell(&self, since: Instant, cause: &Error) {
         if let Some(hook) = &self.0 {
             let waited = since.elapsed();
@@ -42,7 +42,7 @@ impl Waits {
         }
     }
 
-    /// Awaits `done`, and tells `cause` while that takes long.
+    /// Awaits `done`, and reports `cause` if that takes long.
     pub(crate) async fn watch<T>(
         &self,
         done: impl Future<Output = T>,
@@ -63,18 +63,18 @@ impl Waits {
     }
 }
 
-/// Why the attempts at something have failed so far.
+/// The errors of an operation's failed attempts so far.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Causes {
-    /// When the first of them failed.
+    /// When the first attempt failed.
     since: Option<Instant>,
     last: Option<Error>,
-    /// The last that says more than that nobody answered in time.
+    /// The last error that was more informative than a plain timeout.
     telling: Option<Error>,
 }
 
 impl Causes {
-    /// Another attempt has failed.
+    /// Records a failed attempt.
     pub(crate) fn note(&mut self, error: &Error, waits: &Waits) {
         let since = *self.since.get_or_insert_with(Instant::now);
         waits.tell(since, error);
@@ -84,7 +84,7 @@ impl Causes {
         self.last = Some(error.clone());
     }
 
-    /// None when none has failed.
+    /// Describes the failures, or returns `None` if there were none.
     pub(crate) fn told(&self) -> Option<String> {
         self.last.as_ref().map(|_| self.to_string())
     }
@@ -93,7 +93,7 @@ impl Causes {
 impl Display for Causes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (&self.last, &self.telling) {
-            (None, _) => f.write_str("no answer"),
+            (None, _) => f.write_str("no response"),
             (Some(last), Some(telling)) if last.is_silence() => {
                 write!(f, "{last}; before that: {telling}")
             }
@@ -108,7 +108,7 @@ pub(crate) mod tests {
     use crate::ErrorCode;
     use parking_lot::Mutex;
 
-    /// Keeps what it hears.
+    /// A hook that records the causes that it receives.
     #[derive(Debug, Default)]
     pub(crate) struct Heard {
         patience: Duration,

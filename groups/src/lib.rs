@@ -1,10 +1,10 @@
-//! Consumer groups and queues as people manage them: what the command line and the console have in
-//! common. It stands on `tidelog-client` alone, prints nothing and asks nobody.
+//! Administrative operations on consumer groups and queues, shared by the command line and the
+//! console. The crate depends only on `tidelog-client`, and neither prints nor prompts.
 //!
-//! [`progress`] is how far consumer groups have come, [`reset`] how they are set back or forth.
-//! [`queue`] is what is known of a share group, [`next_records`] what it hands out next, [`letters`]
-//! the records that it gave up, and how they come back. [`position`] is how people name a place in a
-//! partition; [`reader`] reads records wherever they are. [`listing`] lists groups.
+//! [`lag`] computes consumer group lag and [`reset`] resets offsets. [`queue`] describes a share
+//! group, [`peek`] shows the records that it delivers next, and [`dead_letters`] lists and redrives
+//! its dead letters. [`position`] parses positions in a partition, [`reader`] reads records at
+//! arbitrary offsets, and [`listing`] lists groups.
 
 pub mod letters;
 pub mod listing;
@@ -15,28 +15,28 @@ pub mod queue;
 pub mod reader;
 pub mod reset;
 
-/// On an asynchronous function: returns its future in a box. Its code is then compiled with this
-/// crate, and not again with each crate that awaits it.
+/// Makes an async function return a boxed future, so that its code is compiled once in this crate
+/// instead of in every crate that awaits it.
 use async_recursion::async_recursion as boxed;
 use std::collections::{BTreeMap, BTreeSet};
 use tidelog_client::{Admin, Result, StartPosition, TopicPartition};
 
-/// The type of share groups, which are queues to people.
+/// The group type of share groups, which users know as queues.
 pub const SHARE: &str = "share";
-/// The type of groups of Kafka Streams, whose members have tasks.
+/// The group type of Kafka Streams groups, whose members have tasks.
 pub const STREAMS: &str = "streams";
 /// The state of a group that does not exist.
 pub const DEAD: &str = "Dead";
-/// Coordinators asked at the same time.
+/// The number of groups that are queried concurrently.
 const GROUPS_AT_ONCE: usize = 32;
 
 /// Offsets by partition.
 pub type Offsets = BTreeMap<TopicPartition, i64>;
 
-/// The offset at that place in each of those partitions that still exist.
+/// Resolves `at` to an offset in each of the given partitions that still exist.
 ///
 /// # Errors
-/// When one of their leaders does not say.
+/// Fails if a partition's leader does not respond.
 pub async fn ends(
     admin: &Admin,
     mut places: BTreeSet<TopicPartition>,

@@ -1,7 +1,7 @@
-//! Lists groups, and says when the list may be incomplete.
+//! Lists groups, and detects when the list may be incomplete.
 //!
-//! Each broker lists the groups of the `__consumer_offsets` partitions that it leads. The groups of a
-//! partition without a leader are missing from the list, and no broker reports an error for them.
+//! Each broker lists the groups of the `__consumer_offsets` partitions that it leads. The groups of
+//! a partition without a leader are missing from the list, and no broker reports an error for them.
 
 use crate::boxed;
 use std::fmt;
@@ -36,10 +36,11 @@ impl fmt::Display for Gap {
     }
 }
 
-/// All groups that can be listed now, by name.
+/// Lists all groups that are currently available, sorted by ID, with the reason if some may be
+/// missing.
 ///
 /// # Errors
-/// When a broker cannot be asked.
+/// Fails if a broker cannot be reached.
 #[boxed]
 pub async fn groups(admin: &Admin) -> Result<(Vec<GroupListing>, Option<Gap>)> {
     let (groups, gap) = checked(admin, admin.list_groups()).await;

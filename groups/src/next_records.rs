@@ -1,4 +1,5 @@
-//! The records that a queue hands out next, read as any other reader does: they stay where they are.
+//! Peeks at the records that a queue delivers next. They are read with a plain consumer, so none is
+//! acquired.
 
 use crate::reader::Reader;
 use crate::{ends, queue};
@@ -7,14 +8,14 @@ use tidelog_client::{
     Admin, ConsumerRecord, QueueRecords, Result, ShareGroupProgress, StartPosition,
 };
 
-/// The header with the queue that a copy is for.
+/// The header that names the queue to which a copy is addressed.
 const COPY_FOR: &str = "__dlq.redrive.group";
 
-/// At most `count`, partition by partition, as they wait side by side. Each partition's are given to
-/// `show`, which may fail.
+/// Reads up to `count` records, one partition at a time, since partitions have no order among them.
+/// Passes each partition's records to `show`.
 ///
 /// # Errors
-/// Those of `show`, and when a partition cannot be read.
+/// Fails if `show` fails or a partition cannot be read.
 pub async fn each<E: From<tidelog_client::Error>>(
     admin: &Admin,
     reader: &mut Reader,
@@ -41,14 +42,14 @@ pub async fn each<E: From<tidelog_client::Error>>(
     Ok(())
 }
 
-/// A copy that was brought back for one queue is for no other.
+/// A copy that was redriven for one queue is not delivered to others.
 fn is_for(record: &ConsumerRecord, group: &str) -> bool {
     let last = record.headers.last();
     let of = last.filter(|header| header.key == COPY_FOR);
     of.is_none_or(|header| header.value.as_deref() == Some(group.as_bytes()))
 }
 
-/// Those that were given back and whose pause is over: they are handed out before new ones.
+/// The released records whose retry backoff has ended. They are delivered before new records.
 fn given_back(progress: &ShareGroupProgress, now_ms: i64) -> impl Iterator<Item = i64> + '_ {
     let records = progress.queue.iter().flat_map(|queue| &queue.records);
     let is_due = move |records: &&QueueRecords| {
@@ -58,7 +59,7 @@ fn given_back(progress: &ShareGroupProgress, now_ms: i64) -> impl Iterator<Item 
     due.flat_map(|records| records.first_offset..=records.last_offset)
 }
 
-/// Where the records begin that nobody has had.
+/// The offset from which no record has been delivered yet.
 fn first_new(progress: &ShareGroupProgress) -> i64 {
     let next = progress.queue.as_ref().and_then(|queue| queue.next_offset);
     next.or(progress.start).unwrap_or(0)

@@ -1,14 +1,13 @@
-//! Places in a partition as people name them, for the client.
+//! Parses user-supplied positions in a partition and resolves them to offsets.
 
 use crate::Offsets;
 use tidelog_amounts::date_time::{self, now_ms};
 use tidelog_amounts::{Place, place};
 use tidelog_client::{Admin, Consumer, Result, StartPosition, TopicPartition};
 
-/// Offsets from here on, and below the next power of ten, are the milliseconds of the years 2001 to
-/// 2286.
+/// Values in this range, read as milliseconds, fall in the years 2001 to 2286.
 const MS_LIKE: std::ops::Range<i64> = 1_000_000_000_000..10_000_000_000_000;
-/// The same years in seconds, as `date +%s` prints them. Of milliseconds they are a few months of
+/// The same years in seconds, as printed by `date +%s`. Read as milliseconds, they fall in early
 /// 1970.
 const SECONDS_LIKE: std::ops::Range<i64> = 1_000_000_000..10_000_000_000;
 
@@ -23,10 +22,10 @@ pub enum Position {
     Ago(i64),
 }
 
-/// Reads what somebody has written.
+/// Parses a position.
 ///
 /// # Errors
-/// When it names no place: what does.
+/// Fails with a message that lists the accepted forms.
 pub fn position(text: &str) -> Result<Position, String> {
     Ok(match place(text)? {
         Place::Earliest => Position::At(StartPosition::Earliest),
@@ -39,16 +38,17 @@ pub fn position(text: &str) -> Result<Position, String> {
     })
 }
 
-/// The time so long ago; no earlier than 1970, as smaller numbers mean other things to brokers.
+/// The timestamp `ms` milliseconds ago. It is clamped to 0, because negative timestamps have
+/// special meanings for brokers.
 pub fn ago(ms: i64) -> StartPosition {
     StartPosition::Timestamp((now_ms() - ms).max(0))
 }
 
-/// The offset that `position` stands for in each partition. The last N are counted from the end,
-/// and begin no earlier than what is kept.
+/// Resolves `position` to an offset in each partition. `-N` counts back from the end, but not past
+/// the log start offset.
 ///
 /// # Errors
-/// When a partition's leader does not say.
+/// Fails if a partition's leader does not respond.
 pub async fn find(
     consumer: &Consumer,
     places: &[TopicPartition],
@@ -61,10 +61,10 @@ pub async fn find(
     Ok(answer(position, answers))
 }
 
-/// The same for who reads committed records only, without a consumer.
+/// Like [`find`], but with `read_committed` isolation and without a consumer.
 ///
 /// # Errors
-/// When a partition's leader does not say.
+/// Fails if a partition's leader does not respond.
 pub async fn find_committed(
     admin: &Admin,
     places: &[TopicPartition],
@@ -78,18 +78,18 @@ pub async fn find_committed(
     Ok(answer(position, answers))
 }
 
-/// What partitions have to be asked for.
+/// The offset lookups needed to resolve a position.
 fn questions(position: Position) -> Vec<StartPosition> {
     match position {
         Position::At(start) => vec![start],
         Position::Ago(ms) => vec![ago(ms)],
-        // There is nothing to count from: the sign is that of the number.
+        // There is no current offset to count from, so `+N` is the absolute offset N.
         Position::Forward(offset) => vec![StartPosition::Offset(offset)],
         Position::Back(_) => vec![StartPosition::Earliest, StartPosition::Latest],
     }
 }
 
-/// What the answers to [`questions`] amount to.
+/// Combines the results of the [`lookups`] into offsets.
 fn answer(position: Position, mut answers: Vec<Offsets>) -> Offsets {
     let mut found = answers.pop().unwrap_or_default();
     if let (Position::Back(count), Some(first)) = (position, answers.pop()) {
@@ -115,7 +115,7 @@ fn by_place(found: Vec<(String, i32, i64)>) -> Offsets {
         .collect()
 }
 
-/// What to say when an offset beyond every end looks like a time.
+/// A hint for an out-of-range offset that looks like a timestamp.
 pub fn time_hint(offset: i64) -> Option<String> {
     let time = date_time::rfc3339(offset).filter(|_| MS_LIKE.contains(&offset))?;
     Some(format!(
@@ -123,7 +123,7 @@ pub fn time_hint(offset: i64) -> Option<String> {
     ))
 }
 
-/// What to say when a time in 1970 looks like seconds that were taken for milliseconds.
+/// A hint for a timestamp in 1970 that looks like seconds given instead of milliseconds.
 pub fn seconds_hint(position: Position) -> Option<String> {
     let ms = match position {
         Position::At(StartPosition::Timestamp(ms)) if SECONDS_LIKE.contains(&ms) => ms,
@@ -150,7 +150,7 @@ mod tests {
             ("end", Position::At(StartPosition::Latest)),
             ("Now", Position::Ago(0)),
             ("17", Position::At(StartPosition::Offset(17))),
-            // A number is an offset, even one that is a date without its dashes.
+            // A number is an offset, even if it looks like a date without dashes.
             ("20261220", Position::At(StartPosition::Offset(20_261_220))),
             ("+17", Position::Forward(17)),
             ("-17", Position::Back(17)),
@@ -223,7 +223,8 @@ mod tests {
         assert_eq!(ago(i64::MAX), StartPosition::Timestamp(0));
     }
 
-    /// How `group reset-offsets --to` and `consume --offset` were first released to read a text.
+    /// How the first releases of `group reset-offsets --to` and `consume --offset` parsed a
+    /// position.
     fn released(text: &str, of_consume: bool) -> Option<Position> {
         let number = |text: &str| text.parse::<i64>().ok().filter(|&n| n >= 0);
         let at = |start| Some(Position::At(start));
@@ -278,7 +279,7 @@ mod tests {
                 prop_assert_eq!(read, Some(place), "{}", text);
             }
             match (released(&text, true), read) {
-                // It has always taken a sign before an offset for what it is in arithmetic.
+                // `consume` has always read `+N` as the absolute offset N.
                 (Some(Position::At(StartPosition::Offset(n))), Some(Position::Forward(read))) => {
                     prop_assert_eq!(n, read);
                 }

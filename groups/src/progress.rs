@@ -1,4 +1,4 @@
-//! How far groups have come: what they have committed, beside what their partitions hold.
+//! Computes consumer group lag from committed offsets and partition end offsets.
 
 use crate::{DEAD, GROUPS_AT_ONCE, Offsets, SHARE, boxed, offsets};
 use futures_util::future::join_all;
@@ -8,28 +8,28 @@ use tidelog_client::{
     TopicPartition,
 };
 
-/// A group as its coordinator knows it.
+/// A group's description and committed offsets.
 pub struct Known {
     pub description: GroupDescription,
     committed: BTreeMap<TopicPartition, CommittedOffset>,
-    /// Who reads each partition.
+    /// The member assigned to each partition.
     members: BTreeMap<TopicPartition, String>,
 }
 
-/// One partition of a group.
+/// A group's progress in one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Progress {
     pub place: TopicPartition,
     pub committed: Option<i64>,
-    /// None when the partition is gone, or nobody leads it.
+    /// The end offset; `None` if the partition was deleted or has no leader.
     pub end: Option<i64>,
     pub lag: Option<i64>,
-    /// Who reads it.
+    /// The assigned member.
     pub member: Option<String>,
 }
 
-/// Whether the group reads topics: others use the protocol without committing offsets, such as the
-/// workers of Kafka Connect.
+/// Whether the group consumes topics. Other groups, such as Kafka Connect workers, use the protocol
+/// without committing offsets.
 #[must_use]
 pub fn reads_topics(group: &GroupListing) -> bool {
     match &*group.kind {
@@ -38,7 +38,7 @@ pub fn reads_topics(group: &GroupListing) -> bool {
     }
 }
 
-/// Asks for groups, many at once; the answers are in order.
+/// Loads several groups concurrently. The results are in the order of `groups`.
 pub async fn known(admin: &Admin, groups: &[&str]) -> Vec<Result<Known>> {
     let mut all = Vec::with_capacity(groups.len());
     for some in groups.chunks(GROUPS_AT_ONCE) {
@@ -49,11 +49,11 @@ pub async fn known(admin: &Admin, groups: &[&str]) -> Vec<Result<Known>> {
 
 impl Known {
     /// # Errors
-    /// When its coordinator cannot be asked.
+    /// Fails if the group's coordinator cannot be reached.
     #[boxed]
     pub async fn find(admin: &Admin, group: &str) -> Result<Known, Error> {
         let description = admin.describe_group(group).await?;
-        // Share groups commit nothing: `queue` tells how far they are.
+        // Share groups commit no offsets; `queue` reports their progress.
         let committed = if description.kind == SHARE {
             BTreeMap::new()
         } else {
@@ -62,7 +62,7 @@ impl Known {
         Ok(Known::of(description, committed))
     }
 
-    /// A group with what it has committed.
+    /// Combines a group's description with its committed offsets.
     #[must_use]
     pub fn of(
         description: GroupDescription,
@@ -90,12 +90,12 @@ impl Known {
         places.cloned().collect()
     }
 
-    /// Whether it reads a partition of which it has committed nothing.
+    /// Whether the partition is assigned but has no committed offset.
     fn has_to_begin(&self, place: &TopicPartition) -> bool {
         self.members.contains_key(place) && !self.committed.contains_key(place)
     }
 
-    /// Each partition that the group has committed or reads, in order.
+    /// Returns the progress in each partition that is assigned or has a committed offset, sorted.
     #[must_use]
     pub fn progress(&self, bounds: &Bounds) -> Vec<Progress> {
         let each = self.places().into_iter().map(|place| {
@@ -114,32 +114,32 @@ impl Known {
     }
 }
 
-/// The lag in one partition: without a committed offset, all records that are kept. Brokers use the
-/// same definition for `tidelog_consumer_group_lag`.
+/// The lag in one partition. Without a committed offset, all retained records count. Brokers use
+/// the same definition for `tidelog_consumer_group_lag`.
 #[must_use]
 pub fn lag(committed: Option<i64>, start: Option<i64>, end: Option<i64>) -> Option<i64> {
     Some((end? - committed.or(start)?).max(0))
 }
 
-/// The sum of the known lags; none when no lag is known.
+/// The sum of the known lags, or `None` if no lag is known.
 #[must_use]
 pub fn total(progress: &[Progress]) -> Option<i64> {
     let lags = progress.iter().filter_map(|one| one.lag);
     lags.reduce(|sum, more| sum + more)
 }
 
-/// First and end offsets of the partitions of groups.
+/// The start and end offsets of the partitions that groups consume.
 #[derive(Debug, Default)]
 pub struct Bounds {
-    /// Of those only for which a group has committed nothing.
+    /// Only for partitions in which a group has no committed offset.
     start: Offsets,
     end: Offsets,
-    /// How many nobody leads: their offsets cannot be asked for.
+    /// The number of partitions without a leader, whose offsets are unavailable.
     pub leaderless: usize,
 }
 
 impl Bounds {
-    /// Why lags from these bounds are too low, if they are.
+    /// A warning if lags computed from these bounds are too low.
     #[must_use]
     pub fn gap(&self) -> Option<String> {
         let count = self.leaderless;
@@ -148,7 +148,7 @@ impl Bounds {
     }
 
     /// # Errors
-    /// When the cluster does not say.
+    /// Fails if a request to the cluster fails.
     #[boxed]
     pub async fn find(admin: &Admin, groups: &[Known]) -> Result<Bounds> {
         let all = groups.iter().flat_map(Known::places);

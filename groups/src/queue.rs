@@ -1,4 +1,4 @@
-//! What is known of a queue: its members, and what has become of the records.
+//! Describes a queue: its members and the delivery state of its records.
 
 use crate::{DEAD, GROUPS_AT_ONCE, SHARE, boxed};
 use futures_util::future::join_all;
@@ -8,22 +8,22 @@ use tidelog_client::{
     TopicPartition,
 };
 
-/// The setting of a share group that says where its dead letters are.
+/// The share group config that names the dead-letter topic.
 pub const LETTERS: &str = "errors.deadletterqueue.topic.name";
 
-/// A queue as the brokers know it.
+/// A queue's description and per-partition progress.
 pub struct Known {
     pub description: GroupDescription,
     pub partitions: BTreeMap<TopicPartition, ShareGroupProgress>,
-    /// Why some partitions are not among them.
+    /// The errors of the partitions that are missing from `partitions`.
     pub silent: Vec<Error>,
 }
 
 impl Known {
-    /// The queue that is described.
+    /// Loads the progress of the described queue.
     ///
     /// # Errors
-    /// When nobody can be asked.
+    /// Fails if the queue's coordinator cannot be reached.
     #[boxed]
     pub async fn of(admin: &Admin, description: GroupDescription) -> Result<Known> {
         let mut known = Known {
@@ -41,7 +41,8 @@ impl Known {
         Ok(known)
     }
 
-    /// Records that nobody is done with; None when no broker counts them.
+    /// The number of records that are neither acknowledged nor archived; `None` if no broker
+    /// reports it.
     #[must_use]
     pub fn depth(&self) -> Option<i64> {
         self.partitions
@@ -57,14 +58,14 @@ impl Known {
         each.reduce(|sum, more| sum + more)
     }
 
-    /// What the queue of each partition says; only Tidelog's do.
+    /// The queue status of each partition, which only Tidelog brokers report.
     pub fn queues(&self) -> impl Iterator<Item = &QueueStatus> {
         self.partitions
             .values()
             .filter_map(|one| one.queue.as_ref())
     }
 
-    /// The sum over all partitions; None when no broker says it.
+    /// The sum of a status value over all partitions; `None` if no broker reports it.
     pub fn sum(&self, of: impl Fn(&QueueStatus) -> u64) -> Option<u64> {
         self.queues().map(of).reduce(|sum, more| sum + more)
     }
@@ -75,8 +76,8 @@ impl Known {
     }
 }
 
-/// The records of a partition that wait for a worker: its depth without those in flight, and
-/// without those that wait for their dead letters.
+/// The number of a partition's records that are waiting for a worker: its depth minus the records
+/// in flight and those waiting to be dead-lettered.
 #[must_use]
 pub fn waiting(progress: &ShareGroupProgress) -> Option<i64> {
     let queue = progress.queue.as_ref();
@@ -86,8 +87,8 @@ pub fn waiting(progress: &ShareGroupProgress) -> Option<i64> {
     Some((progress.lag? - others).max(0))
 }
 
-/// Asks for queues, many at once. One that ended meanwhile is left out, and one of which nobody
-/// could tell has an error of its own.
+/// Loads several queues concurrently. A queue that was deleted in the meantime is omitted, and one
+/// that could not be loaded has its own error.
 pub async fn known(admin: &Admin, names: &[String]) -> Vec<(String, Result<Known>)> {
     let mut found = Vec::new();
     for some in names.chunks(GROUPS_AT_ONCE) {
@@ -99,7 +100,7 @@ pub async fn known(admin: &Admin, names: &[String]) -> Vec<(String, Result<Known
     found
 }
 
-/// None when there is no such queue any more.
+/// Returns `None` if the queue no longer exists.
 async fn ask(admin: &Admin, group: &str) -> Result<Option<Known>> {
     let description = admin.describe_group(group).await?;
     if description.kind != SHARE || description.state == DEAD {
@@ -108,10 +109,10 @@ async fn ask(admin: &Admin, group: &str) -> Result<Option<Known>> {
     Known::of(admin, description).await.map(Some)
 }
 
-/// The topic that a queue is set to write its dead letters to.
+/// Returns the queue's configured dead-letter topic, if any.
 ///
 /// # Errors
-/// When the cluster does not say.
+/// Fails if a request to the cluster fails.
 pub async fn letters_topic(admin: &Admin, group: &str) -> Result<Option<String>> {
     let of = ConfigResource::Group(group.to_owned());
     let settings = admin.describe_configs(&of).await?;

@@ -1,4 +1,4 @@
-//! Reads single records wherever they are.
+//! Reads individual records at arbitrary offsets.
 
 use std::ops::Range;
 use tidelog_client::{
@@ -6,10 +6,12 @@ use tidelog_client::{
     Result, StartPosition, TopicPartition,
 };
 
-/// Records further away than this are looked up, and not read up to.
+/// The reader seeks to a record that is more than this many offsets ahead, instead of reading up to
+/// it.
 const NEAR: i64 = 1_000;
 
-/// How records are reached, with the limits of whoever reads and writes them.
+/// The client, consumer and producer settings for reading and writing records, including the
+/// caller's limits.
 #[derive(Debug, Clone)]
 pub struct Reach {
     pub client: ClientConfig,
@@ -28,7 +30,7 @@ impl From<ClientConfig> for Reach {
 }
 
 impl Reach {
-    /// A consumer that begins with what is kept.
+    /// Creates a consumer that resets to the earliest offset.
     pub(crate) async fn consumer(&self, isolation: Isolation) -> Result<Consumer> {
         let config = self.reading.clone().with_isolation(isolation);
         let config = config.with_offset_reset(OffsetReset::Earliest);
@@ -40,17 +42,17 @@ pub struct Reader(Consumer);
 
 impl Reader {
     /// # Errors
-    /// When no broker answers.
+    /// Fails if no broker responds.
     pub async fn new(reach: &Reach) -> Result<Reader> {
-        // Share groups get records of open transactions, too, unless they are told otherwise.
+        // By default, share groups also receive records of open transactions.
         Ok(Reader(reach.consumer(Isolation::ReadUncommitted).await?))
     }
 
-    /// The records at these offsets, which are in order and before the partition's end. Those that
-    /// are not there are left out.
+    /// Reads the records at these offsets, which must be sorted and below the partition's end.
+    /// Offsets without a record are omitted.
     ///
     /// # Errors
-    /// When the partition cannot be read.
+    /// Fails if the partition cannot be read.
     pub async fn at(
         &mut self,
         place: &TopicPartition,
@@ -81,10 +83,10 @@ impl Reader {
         Ok(found)
     }
 
-    /// The first `count` wanted records in a range of offsets.
+    /// Reads the first `count` matching records in an offset range.
     ///
     /// # Errors
-    /// When the partition cannot be read.
+    /// Fails if the partition cannot be read.
     pub async fn from(
         &mut self,
         place: &TopicPartition,

@@ -1,36 +1,36 @@
-//! Setting a group back or forth: first what would change, then the change.
+//! Resets a group's offsets in two steps: plan, then execute.
 
 use crate::position::{self, Position};
 use crate::{Offsets, SHARE, boxed, ends};
 use std::collections::{BTreeMap, BTreeSet};
 use tidelog_client::{Admin, Result, StartPosition, TopicPartition};
 
-/// Where a group is to go on.
+/// The target of an offset reset.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Goal {
-    /// `+N` and `-N` count from where it is.
+    /// A position. `+N` and `-N` are relative to the group's current offsets.
     At(Position),
-    /// Where another group is.
+    /// The offsets of another group.
     As(Offsets),
 }
 
-/// What changes in one partition.
+/// The offset change in one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Step {
-    /// None when the group has committed nothing there.
+    /// `None` if the group has no committed offset in the partition.
     pub from: Option<i64>,
     pub to: i64,
-    /// Of the partition, as it is now.
+    /// The partition's current end offset.
     pub end: i64,
 }
 
 pub type Plan = BTreeMap<TopicPartition, Step>;
 
-/// Where a group of this kind goes on in each partition. A share group is done with all before it:
-/// what is behind is handed out once more when it is set back.
+/// Returns a group's current offsets: the committed offsets, or for a share group the start
+/// offsets. Resetting a share group to an earlier offset redelivers the records from there on.
 ///
 /// # Errors
-/// When the cluster does not say.
+/// Fails if a request to the cluster fails.
 #[boxed]
 pub async fn progress(admin: &Admin, group: &str, kind: &str) -> Result<Offsets> {
     if kind != SHARE {
@@ -46,11 +46,11 @@ pub async fn progress(admin: &Admin, group: &str, kind: &str) -> Result<Offsets>
     Ok(starts)
 }
 
-/// What would change in these partitions for a group that is at `from`. Those that do not exist,
-/// and those of which the goal says nothing, are left out.
+/// Computes the changes in these partitions for a group whose current offsets are `from`. Omits
+/// partitions that do not exist or for which the target has no offset.
 ///
 /// # Errors
-/// When the cluster does not say what the partitions hold.
+/// Fails if the partitions' offsets cannot be looked up.
 #[boxed]
 pub async fn plan(
     admin: &Admin,
@@ -74,10 +74,10 @@ pub async fn plan(
     Ok(within(&wanted, from, &first, &last))
 }
 
-/// Lets a group of this kind go on there.
+/// Sets the offsets of a group of this type.
 ///
 /// # Errors
-/// `NON_EMPTY_GROUP` when it has members.
+/// `NON_EMPTY_GROUP` if the group has members.
 pub async fn execute(admin: &Admin, group: &str, kind: &str, to: &Offsets) -> Result<()> {
     match kind {
         SHARE => admin.alter_share_group_offsets(group, to).await,
@@ -92,7 +92,7 @@ fn shifted(places: &BTreeSet<TopicPartition>, from: &Offsets, by: i64) -> Offset
         .collect()
 }
 
-/// No offset before the first record that is kept, and none after the end.
+/// Clamps each offset between the partition's log start offset and its end.
 fn within(wanted: &Offsets, from: &Offsets, first: &Offsets, last: &Offsets) -> Plan {
     let within = wanted.iter().filter_map(|(place, &offset)| {
         let (first, end) = (*first.get(place)?, *last.get(place)?);

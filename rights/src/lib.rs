@@ -1,8 +1,8 @@
-//! Who may do what, as people read and write it, for commands and pages alike.
+//! Human-readable ACL handling, shared by the command line and the console.
 //!
-//! [`words`] has rules as sentences and as commands, [`verdict`] says whether somebody may do
-//! something and why, as brokers decide it, and [`warnings`] tell what surprises people about a
-//! rule that they are about to make.
+//! [`words`] formats ACLs as sentences and commands. [`verdict`] evaluates whether a principal is
+//! authorized, and why, as brokers do. [`warnings`] points out surprising effects of an ACL that is
+//! about to be created.
 
 pub mod verdict;
 pub mod warnings;

@@ -1,4 +1,4 @@
-//! Brings records back, some at a time.
+//! Redrives dead letters in batches.
 
 use super::ground::{Ground, Way};
 use super::letter::{self, Letter};
@@ -6,7 +6,7 @@ use crate::reader::{Reach, Reader};
 use std::collections::{BTreeMap, HashSet};
 use tidelog_client::{Admin, Producer, Record, Result, TopicPartition};
 
-/// Bytes of keys and values that are written at once: less than any topic refuses by default.
+/// The maximum record bytes per written batch, below the default size limit of topics.
 const BYTES_AT_ONCE: usize = 256 << 10;
 
 pub struct Bringer<'a> {
@@ -18,7 +18,7 @@ pub struct Bringer<'a> {
 
 impl<'a> Bringer<'a> {
     /// # Errors
-    /// When no broker answers.
+    /// Fails if no broker responds.
     pub async fn new(admin: &'a Admin, reach: &Reach, ground: &'a Ground) -> Result<Bringer<'a>> {
         Ok(Bringer {
             reader: Reader::new(reach).await?,
@@ -28,11 +28,11 @@ impl<'a> Bringer<'a> {
         })
     }
 
-    /// Returns the way that each letter took, in order. It differs from the plan if the original was
-    /// deleted in the meantime.
+    /// Redrives the dead letters and returns the action taken for each, in order. It differs from
+    /// the plan if the original was deleted in the meantime.
     ///
     /// # Errors
-    /// When one cannot be brought back; others may be.
+    /// Fails if a record cannot be redriven; others may have been redriven.
     pub async fn bring(&mut self, letters: &[&Letter]) -> Result<Vec<Way>> {
         let lost = offer(self.admin, self.ground, letters).await?;
         let ways = letters.iter().enumerate().map(|(index, letter)| {
@@ -58,8 +58,8 @@ impl<'a> Bringer<'a> {
         Ok(taken.collect())
     }
 
-    /// Writes the records as their topics have them, else as the letters do. Returns those that
-    /// neither has.
+    /// Produces each record again, from the original if its topic still has it, and otherwise from
+    /// the dead letter's copy. Returns the dead letters for which neither exists.
     async fn copy_for_all<'l>(&mut self, letters: &[&'l Letter]) -> Result<Vec<&'l Letter>> {
         let mut originals: BTreeMap<&TopicPartition, Vec<i64>> = BTreeMap::new();
         for letter in letters.iter().filter(|letter| self.ground.keeps(letter)) {
@@ -97,7 +97,8 @@ impl<'a> Bringer<'a> {
     }
 }
 
-/// Has those handed out again that their topics keep. Returns which they have lost after all.
+/// Requests redelivery of the records that are still in their topics. Returns the indexes of those
+/// that turned out to be deleted.
 async fn offer(admin: &Admin, ground: &Ground, letters: &[&Letter]) -> Result<HashSet<usize>> {
     let mut by_group: BTreeMap<&str, BTreeMap<TopicPartition, Vec<i64>>> = BTreeMap::new();
     for letter in letters {
@@ -149,7 +150,7 @@ async fn copy_for_queues(admin: &Admin, ground: &Ground, letters: &[&Letter]) ->
     Ok(())
 }
 
-/// Runs of records that fit into a batch; a large one is alone.
+/// Splits records into runs that fit into a batch. An oversized record forms its own run.
 fn portions(records: &[Record]) -> impl Iterator<Item = &[Record]> {
     let size = |record: &Record| {
         let length = |bytes: &Option<bytes::Bytes>| bytes.as_ref().map_or(0, bytes::Bytes::len);

@@ -1,5 +1,6 @@
-//! Which dead letters of a partition were brought back: kept as the committed offset of a consumer
-//! group, below which all are, and beside it, in the commit's metadata, the others.
+//! The redrive checkpoint: the set of a partition's dead letters that have been redriven. It is
+//! stored as a consumer group's committed offset, below which all are redriven, with the remaining
+//! ranges in the commit's metadata.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
@@ -7,15 +8,15 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use tidelog_client::CommittedOffset;
 
-/// `offset.metadata.max.bytes`, unless it is changed.
+/// The default of `offset.metadata.max.bytes`.
 const METADATA_MAX: usize = 4096;
-/// Before a bitmap.
+/// The prefix of bitmap metadata.
 const BITMAP: char = '*';
 
-/// A set of offsets.
+/// A set of redriven offsets.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Done {
-    /// Ends by where each range begins. They neither overlap nor touch.
+    /// Maps each range's start to its exclusive end. Ranges neither overlap nor touch.
     ranges: BTreeMap<i64, i64>,
 }
 
@@ -30,7 +31,7 @@ impl Done {
         if start >= end {
             return;
         }
-        // From the right: each that it overlaps or touches becomes part of it.
+        // Merge every overlapping or adjacent range, from right to left.
         while let Some((&first, &last)) = self.ranges.range(..=end).next_back()
             && last >= start
         {
@@ -41,15 +42,15 @@ impl Done {
         self.ranges.insert(start, end);
     }
 
-    /// The first that is not in it.
+    /// The first offset that is not in the set.
     pub fn next(&self) -> i64 {
         self.ranges.get(&0).copied().unwrap_or(0)
     }
 
-    /// As it is committed; None when it is too scattered for that.
+    /// Encodes the set as a commit, or returns `None` if it is too scattered to fit.
     ///
-    /// Beside the offset there are pairs `N+M`, each for N letters that are left and M that are
-    /// done, or a bitmap where that is shorter.
+    /// The metadata is a list of pairs `N+M`, each meaning N pending offsets followed by M redriven
+    /// ones, or a bitmap if the pairs are too long.
     pub fn to_commit(&self) -> Option<CommittedOffset> {
         let next = self.next();
         let beyond = || self.ranges.range(next + 1..);
@@ -79,7 +80,7 @@ impl Done {
         })
     }
 
-    /// What was committed. Metadata that says something else counts for nothing.
+    /// Decodes a commit. Metadata in any other format is ignored.
     pub fn read(committed: &CommittedOffset) -> Done {
         let mut done = Done::default();
         done.insert(0..committed.offset);

@@ -1,4 +1,5 @@
-//! How a record can come back: what its topic still has, and what the brokers can do for its queue.
+//! Decides how to redrive each record, based on what its topic still contains and on what the
+//! brokers support for its queue.
 
 use super::letter::{Letter, fingerprint};
 use crate::reader::Reader;
@@ -12,48 +13,49 @@ use tidelog_client::{
 #[cfg(test)]
 mod tests;
 
-/// Original records in memory at a time.
+/// The maximum number of original records in memory at a time.
 const ORIGINALS_AT_ONCE: usize = 100;
 
-/// How a record comes back.
+/// How a dead letter is redriven.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Way {
-    /// Its topic has it: its queue hands it out once more.
+    /// The topic still has the record, and the queue redelivers it.
     Again,
-    /// The letter's copy is written to the record's topic, for its queue alone.
+    /// The dead letter's copy is written to the record's topic, addressed to its queue only.
     CopyForQueue,
-    /// It is written once more for all who read its topic, from what its topic has of it, else from
-    /// the letter.
+    /// The record is produced again for all consumers of its topic, from the original if it exists
+    /// and otherwise from the dead letter.
     CopyForAll,
-    /// Nobody has it any more.
+    /// Neither the topic nor the dead letter has the record.
     Gone,
-    /// Its queue is gone, or has not started in the record's partition. The letter stays.
+    /// The queue was deleted or has not started in the record's partition. The dead letter stays
+    /// pending.
     Stay,
-    /// The redrive could harm other records and is not forced. The letter stays.
+    /// The redrive could harm other records and is not forced. The dead letter stays pending.
     Skip(Risk),
 }
 
 impl Way {
-    /// Whether later redrives leave the letter out.
+    /// Whether later redrives skip the dead letter.
     pub fn is_final(self) -> bool {
         !matches!(self, Way::Stay | Way::Skip(_))
     }
 }
 
-/// Why a dead letter is redriven only by force.
+/// Why a dead letter is redriven only if forced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Risk {
     /// In a compacted topic, the copy would replace newer records with its key.
     Compacted,
     /// The user is not authorized to find out whether the topic is compacted.
     UnknownCleanupPolicy,
-    /// The letter has neither a topic ID nor a copy, and the record at its offset is newer than the
-    /// letter: either the topic was recreated, or the producer's clock is ahead.
+    /// The dead letter has neither a topic ID nor a copy, and the record at its offset is newer
+    /// than the dead letter: either the topic was recreated, or the producer's clock is ahead.
     NewerRecord,
 }
 
 impl Risk {
-    /// Explains the risk for letters whose records go to `topic`.
+    /// Explains the risk for dead letters whose records go to `topic`.
     #[must_use]
     pub fn explain(self, topic: &str) -> String {
         match self {
@@ -72,12 +74,12 @@ impl Risk {
     }
 }
 
-/// What is known of a queue.
+/// A queue's support for redrives.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Queue {
-    /// It can hand single records out again, and has started in these partitions.
+    /// The queue can redeliver individual records, and has started in these partitions.
     Able(HashSet<TopicPartition>),
-    /// Of brokers that cannot do that.
+    /// The queue's brokers cannot redeliver individual records.
     Plain,
     Missing,
 }
@@ -87,36 +89,37 @@ enum Queue {
 struct Topic {
     id: [u8; 16],
     partitions: i32,
-    /// None if the user may not read its settings.
+    /// `None` if the user is not authorized to read the topic's configs.
     is_compacted: Option<bool>,
 }
 
-/// The record that is now at a letter's offset.
+/// The record that is now at a dead letter's original offset.
 #[derive(Debug, Clone, Copy)]
 struct Original {
     fingerprint: u64,
     timestamp_ms: i64,
 }
 
-/// What letters refer to, learnt as they are read.
+/// Caches the state of the queues, topics and records that dead letters refer to, and decides the
+/// action for each.
 #[derive(Default)]
 pub struct Ground {
     /// Accept every [`Risk`].
     pub force: bool,
     queues: HashMap<String, Queue>,
-    /// None where there is no such topic.
+    /// `None` for topics that do not exist.
     topics: HashMap<String, Option<Topic>>,
-    /// The offsets of partitions; none where there is no such partition.
+    /// The retained offset range of each partition; `None` for partitions that do not exist.
     kept: HashMap<TopicPartition, Option<Range<i64>>>,
     /// The records that were [looked up](Ground::needs_lookup) and found.
     originals: HashMap<TopicPartition, HashMap<i64, Original>>,
 }
 
 impl Ground {
-    /// Learns what is new about these.
+    /// Loads the state that these dead letters refer to, unless it is already cached.
     ///
     /// # Errors
-    /// When the cluster does not say.
+    /// Fails if a request to the cluster fails.
     pub async fn learn(
         &mut self,
         admin: &Admin,
@@ -204,7 +207,7 @@ impl Ground {
         Ok(())
     }
 
-    /// How the record of a letter comes back that was learnt about.
+    /// Returns the action for a dead letter whose state has been loaded.
     pub fn way(&self, letter: &Letter) -> Way {
         let queue = letter.group.as_ref().map(|group| self.queues.get(group));
         let is_kept = self.keeps(letter);
@@ -223,7 +226,8 @@ impl Ground {
         }
     }
 
-    /// The same for a queue's record that its topic has lost, whatever was known of it.
+    /// Returns the action for a queue's dead letter whose original is gone, regardless of the
+    /// cached offsets.
     pub fn way_without_original(&self, letter: &Letter) -> Way {
         let (Some(place), Some(_)) = (self.place_for(letter), &letter.copy) else {
             return Way::Gone;
@@ -248,7 +252,7 @@ impl Ground {
         }
     }
 
-    /// Whether the topic still has the record that a queue gave up.
+    /// Whether the topic still has the record that a queue dead-lettered.
     pub fn keeps(&self, letter: &Letter) -> bool {
         if !self.is_in_range(letter) {
             return false;
@@ -262,8 +266,8 @@ impl Ground {
         })
     }
 
-    /// Whether the letter's offset exists, in a topic that is not known to be another one. Letters
-    /// of consumer groups contain the whole record and need no original.
+    /// Whether the dead letter's offset exists, in a topic that is not known to have been
+    /// recreated. Dead letters of consumer groups contain the whole record and need no original.
     fn is_in_range(&self, letter: &Letter) -> bool {
         let id = self.topic(&letter.place.topic).map(|topic| topic.id);
         let kept = self.kept.get(&letter.place).and_then(Option::as_ref);
@@ -272,7 +276,7 @@ impl Ground {
             && kept.is_some_and(|kept| kept.contains(&letter.offset))
     }
 
-    /// Whether compaction may have removed the record, or the topic may be another one.
+    /// Whether compaction may have removed the record, or the topic may have been recreated.
     fn needs_lookup(&self, letter: &Letter) -> bool {
         let topic = self.topic(&letter.place.topic);
         letter.topic_id.is_none() || topic.is_some_and(|topic| topic.is_compacted != Some(false))
@@ -293,8 +297,8 @@ impl Ground {
         self.topics.get(name)?.as_ref()
     }
 
-    /// The topic that a copy is written to. For consumers that put the record aside it is the one
-    /// for another try, which only such consumers read, where there is one.
+    /// The topic that a copy is written to. For a consumer group's dead letter this is the first
+    /// retry topic, if it exists, which only the retrying consumers read.
     pub fn topic_for(&self, letter: &Letter) -> String {
         let topic = &*letter.place.topic;
         let retry = retry_topic(topic);
@@ -320,7 +324,7 @@ impl Ground {
     }
 }
 
-/// The first topic in which the client's consumers try a record again.
+/// The first retry topic of the client's dead-lettering consumer.
 fn retry_topic(topic: &str) -> String {
     format!("{topic}.retry.1")
 }

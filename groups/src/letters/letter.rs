@@ -1,8 +1,8 @@
-//! A dead letter: which record it stands for, and what it has of it.
+//! Parses a dead letter: which record it refers to, and any copy that it contains.
 //!
-//! Two forms are known: that of share groups (KIP-1191), whose headers begin with `__dlq.errors.`
-//! and which may have the record's contents or not; and that of this project's client for
-//! consumer groups, whose headers begin with `dlq.` and which have the whole record.
+//! Two formats are supported. Share groups (KIP-1191) write headers that start with `__dlq.errors.`
+//! and may omit the record's contents. This project's client writes headers that start with `dlq.`
+//! for consumer groups, and includes the whole record.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -10,26 +10,27 @@ use bytes::Bytes;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use tidelog_client::{ConsumerRecord, Header, Record, TopicPartition};
 
-/// What a letter says.
+/// A parsed dead letter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Letter {
-    /// The share group that gave the record up; consumer groups leave no name.
+    /// The share group that dead-lettered the record. Consumer groups do not record their name.
     pub group: Option<String>,
-    /// Where the record was.
+    /// The original record's partition.
     pub place: TopicPartition,
-    /// The ID of that topic. Letters of Kafka, of consumer groups and of older releases have none.
+    /// The original topic's ID. Absent in dead letters from Apache Kafka, consumer groups and older
+    /// releases.
     pub topic_id: Option<[u8; 16]>,
     pub offset: i64,
     pub reason: String,
-    /// How often it was handed out; consumer groups do not say.
+    /// The delivery count, which consumer groups do not record.
     pub tries: Option<u32>,
-    /// When the letter was written, in milliseconds since 1970.
+    /// When the dead letter was written, in milliseconds since the Unix epoch.
     pub written_ms: i64,
-    /// The record as it can be written again; none when the letter has headers only.
+    /// A copy of the record that can be produced again; `None` if the dead letter has only headers.
     pub copy: Option<Record>,
 }
 
-/// The names of the headers in one form.
+/// The header names of one format.
 struct Form {
     topic: &'static str,
     partition: &'static str,
@@ -59,12 +60,12 @@ const OF_CONSUMERS: Form = Form {
 const TOPIC_ID: &str = "__dlq.errors.topic.id";
 /// Marks a copy that was redriven for one queue.
 const REDRIVE_GROUP: &str = "__dlq.redrive.group";
-/// The client's headers about the last attempt. Its other headers stay with a copy, and tell
-/// consumers where the record was at first.
+/// The client's headers about the last attempt. A copy keeps the other headers, which tell
+/// consumers the record's original position.
 const OF_LAST_ATTEMPT: [&str; 3] = ["dlq.reason", "dlq.round", "dlq.due"];
 
 impl Letter {
-    /// None when the record is no dead letter.
+    /// Returns `None` if the record is not a dead letter.
     pub fn read(record: &ConsumerRecord) -> Option<Letter> {
         Letter::of_share_group(record).or_else(|| Letter::of_consumer(record))
     }
@@ -95,7 +96,7 @@ impl Letter {
         Some(letter)
     }
 
-    /// Reads the headers that both forms have.
+    /// Reads the headers that both formats have.
     fn in_form(record: &ConsumerRecord, form: &Form) -> Option<Letter> {
         let group = match form.group {
             Some(name) => Some(text(record, name)?),
@@ -119,7 +120,7 @@ impl Letter {
         Some(fingerprint(copy.key.as_ref(), copy.value.as_ref()))
     }
 
-    /// Tells records apart that had the same offset in successive topics of one name.
+    /// Distinguishes records that had the same offset in successive topics of the same name.
     pub(super) fn origin(&self) -> Option<u64> {
         self.topic_id.map(hash).or_else(|| self.fingerprint())
     }
@@ -136,7 +137,7 @@ fn hash(value: impl Hash) -> u64 {
     hasher.finish()
 }
 
-/// The record to write at `place` so that the original `record` is there once more.
+/// Builds a record that duplicates `record` in the given partition.
 pub fn again(record: &ConsumerRecord, place: &TopicPartition) -> Record {
     let headers = record.headers.iter();
     copy(record, place, headers.filter(|h| h.key != REDRIVE_GROUP))
@@ -157,7 +158,7 @@ fn copy<'a>(
     }
 }
 
-/// The last header of that name counts, as it was written last.
+/// Returns the last header with this name, which is the most recently written.
 fn text(record: &ConsumerRecord, name: &str) -> Option<String> {
     let mut headers = record.headers.iter().rev();
     let value: &Bytes = headers.find(|header| header.key == name)?.value.as_ref()?;

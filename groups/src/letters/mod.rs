@@ -1,7 +1,7 @@
-//! Dead letters, and how they come back.
+//! Finds and redrives dead letters.
 //!
-//! [`scan`] reads them, [`letter`] understands one, [`ground`] says how its record can come back,
-//! [`bring`] does it, [`done`] remembers it, [`report`] counts.
+//! [`scan`] reads them, [`record`] parses one, and [`plan`] decides how to redrive it. [`redrive`]
+//! performs the redrive, [`checkpoint`] records the progress, and [`report`] counts the results.
 
 mod bring;
 mod done;
@@ -24,29 +24,31 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tidelog_client::{Admin, TopicPartition};
 
-/// The consumer group whose offsets say what was brought back.
+/// The consumer group whose committed offsets record which dead letters have been redriven.
 pub const BOOK: &str = "tidelog-redrive";
-/// It is to outlive every dead letter, whoever uses the group.
+/// The retention of that group's offsets, which must outlive every dead letter regardless of how
+/// the group is used.
 const KEEP: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
-/// A run that is ended in the middle may bring so many back that the next one brings back, too.
+/// The number of dead letters per checkpoint. After an interrupted run, the next run may redrive up
+/// to this many again.
 const AT_ONCE: usize = 500;
 
-/// Why letters do not come back.
+/// A redrive failure.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error(transparent)]
     Cluster(#[from] tidelog_client::Error),
-    /// Too many others between them stay.
+    /// The selection is interleaved with too many other dead letters to be checkpointed.
     #[error(
-        "these letters are too scattered among others that stay, so that group {BOOK:?} could not \
-         remember them"
+        "the selected dead letters are too scattered among others for group {BOOK:?} to record \
+         the redrive progress"
     )]
     Scattered,
-    #[error("group {BOOK:?} has no room to remember what is brought back of {0}")]
+    #[error("the redrive progress of {0} does not fit into the offset metadata of group {BOOK:?}")]
     NoRoom(TopicPartition),
 }
 
-/// The letters of one topic that are chosen and were not brought back yet.
+/// The selected dead letters of one topic that have not been redriven yet.
 pub struct Letters {
     admin: Admin,
     reach: Reach,
@@ -57,10 +59,10 @@ pub struct Letters {
 }
 
 impl Letters {
-    /// Looks where they may be.
+    /// Determines the offset ranges to scan.
     ///
     /// # Errors
-    /// When the topic does not exist, or the cluster does not say.
+    /// Fails if the topic does not exist or a request to the cluster fails.
     #[boxed]
     pub async fn find(
         admin: &Admin,
@@ -79,24 +81,25 @@ impl Letters {
         })
     }
 
-    /// Also redrives the letters that would be skipped for a [`Risk`].
+    /// Also redrives the dead letters that would be skipped because of a [`Risk`].
     pub fn force(&mut self, force: bool) {
         self.ground.force = force;
     }
 
-    /// Reads them.
+    /// Starts reading the dead letters.
     ///
     /// # Errors
-    /// When no broker answers.
+    /// Fails if no broker responds.
     pub async fn scan(&self) -> Result<Scan<'_>, Error> {
         let scan = Scan::begin(&self.reach, &self.choice, &self.stretch, &self.done);
         Ok(scan.await?)
     }
 
-    /// Counts them by how their records can come back. `tell` hears how many there are so far.
+    /// Counts the dead letters by redrive action, without changing anything. `on_progress` receives
+    /// the count so far.
     ///
     /// # Errors
-    /// [`Error::Scattered`], and when they cannot be read.
+    /// [`Error::Scattered`], or a client error if the dead letters cannot be read.
     #[boxed]
     pub async fn plan(&mut self, tell: &mut (dyn FnMut(u64) + Send)) -> Result<Report, Error> {
         let mut report = Report::default();
@@ -126,11 +129,11 @@ impl Letters {
         Ok(report)
     }
 
-    /// Brings their records back, as [`Letters::plan`] has said; `tell` hears how many so far. Ended
-    /// in the middle, the next run goes on there.
+    /// Redrives the records as determined by [`Letters::plan`]. `on_progress` receives the count so
+    /// far. If a run is interrupted, the next one resumes from its checkpoint.
     ///
     /// # Errors
-    /// When one cannot be brought back; others may be.
+    /// Fails if a record cannot be redriven; others may have been redriven.
     #[boxed]
     pub async fn bring(&self, tell: &mut (dyn FnMut(u64) + Send)) -> Result<Report, Error> {
         let mut report = Report::default();
@@ -156,7 +159,7 @@ impl Letters {
     }
 }
 
-/// Marks the portion's idle offsets as done, and returns the set of its partition.
+/// Adds the chunk's ignorable offsets to its partition's checkpoint, and returns that checkpoint.
 fn note_idle<'a>(done: &'a mut BTreeMap<TopicPartition, Done>, portion: &Portion) -> &'a mut Done {
     let done = done.entry(portion.place.clone()).or_default();
     for idle in &portion.idle {
@@ -165,7 +168,7 @@ fn note_idle<'a>(done: &'a mut BTreeMap<TopicPartition, Done>, portion: &Portion
     done
 }
 
-/// What was brought back of each partition of the topic.
+/// Loads the checkpoint of each partition of the topic.
 async fn noted(admin: &Admin, topic: &str) -> Result<BTreeMap<TopicPartition, Done>, Error> {
     let info = admin.describe_topic(topic).await?;
     let committed = admin.group_offsets(BOOK).await?;

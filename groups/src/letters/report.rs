@@ -1,19 +1,19 @@
-//! How many dead letters come back, and in which way.
+//! Counts dead letters by redrive action.
 
 use super::ground::{Risk, Way};
 use super::letter::Letter;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Reasons may have numbers in them, and no two be alike.
+/// Bounds the report, since reasons may contain numbers and all differ.
 const ROWS_MAX: usize = 50;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Handed out again from their topics.
+    /// Redelivered from their topics.
     pub again: u64,
-    /// Written once more.
+    /// Produced again as copies.
     pub copied: u64,
-    /// Nobody has them any more.
+    /// No longer available from either the topic or the dead letter.
     pub gone: u64,
 }
 
@@ -24,10 +24,10 @@ impl Counts {
     }
 }
 
-/// Whose letters they are, and why they are there.
+/// The queue, topic and reason by which dead letters are grouped.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Row {
-    /// None for those of consumer groups.
+    /// `None` for dead letters of consumer groups.
     pub queue: Option<String>,
     pub topic: String,
     pub reason: String,
@@ -36,18 +36,20 @@ pub struct Row {
 #[derive(Debug, Default)]
 pub struct Report {
     pub rows: BTreeMap<Row, Counts>,
-    /// Topics to which copies go for one queue: their consumer groups get them, too.
+    /// The topics that receive copies addressed to one queue. Their consumer groups also read those
+    /// copies.
     pub copied_for_queues: BTreeSet<String>,
-    /// Topics to which copies go for all who read them.
+    /// The topics that receive copies for all their consumers.
     pub copied_for_all: BTreeSet<String>,
-    /// Letters that stay, by queues that are gone or have not started in the record's partition.
+    /// The counts of dead letters that stay pending, by queue, because the queue was deleted or has
+    /// not started in the record's partition.
     pub stay: BTreeMap<String, u64>,
-    /// Letters that only a forced redrive returns, by target topic and risk.
+    /// The counts of dead letters that are redriven only if forced, by target topic and risk.
     pub skipped: BTreeMap<(String, Risk), u64>,
 }
 
 impl Report {
-    /// Copies go to `topic`.
+    /// Counts one dead letter. `topic` is the target of a copy.
     pub(super) fn count(&mut self, letter: &Letter, way: Way, topic: String) {
         match way {
             Way::Again => self.row(letter).again += 1,
@@ -80,13 +82,13 @@ impl Report {
         self.rows.entry(row).or_default()
     }
 
-    /// All letters that are dealt with.
+    /// The number of dead letters that are finished, whether redriven or gone.
     #[must_use]
     pub fn total(&self) -> u64 {
         self.rows.values().map(Counts::total).sum()
     }
 
-    /// Those of them whose records come back.
+    /// The number of dead letters whose records are redriven.
     #[must_use]
     pub fn back(&self) -> u64 {
         let counts = self.rows.values();

@@ -1,4 +1,4 @@
-//! Reads the dead letters that are chosen and were not brought back yet, partition by partition.
+//! Reads the selected dead letters that have not been redriven yet, one partition at a time.
 
 use super::done::Done;
 use super::letter::Letter;
@@ -9,50 +9,51 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::Range;
 use tidelog_client::{Admin, Consumer, Fetched, Isolation, Result, StartPosition, TopicPartition};
 
-/// Whether a letter that lies at this offset of this partition is one of those that are meant.
+/// A predicate on a dead letter and its own partition and offset.
 pub type Fits = dyn Fn(&TopicPartition, i64, &Letter) -> bool + Send + Sync;
 
-/// Which letters are meant.
+/// Selects dead letters.
 pub struct Choice {
     pub fits: Box<Fits>,
-    /// Only letters from this place on.
+    /// Only dead letters at or after this position.
     pub since: Option<Position>,
-    /// Only letters before this place.
+    /// Only dead letters before this position.
     pub until: Option<Position>,
-    /// Only letters at these offsets.
+    /// Only dead letters within these offset ranges.
     pub within: Option<Stretch>,
-    /// At most so many.
+    /// The maximum number of dead letters.
     pub max: Option<u64>,
 }
 
-/// Some letters of one partition, in order.
+/// A chunk of one partition's dead letters, in offset order.
 pub struct Portion {
     pub place: TopicPartition,
-    /// Each with its own offset.
+    /// The dead letters, each with its own offset.
     pub letters: Vec<(i64, Letter)>,
-    /// Offsets that need no look again: letters that stand there twice, and such without a record.
+    /// Offsets that never need to be scanned again: duplicate dead letters and offsets without a
+    /// record.
     pub idle: Vec<Range<i64>>,
 }
 
 /// A record's offset and its [origin](Letter::origin).
 type RecordId = (i64, Option<u64>);
 
-/// Reads from beginning to end once.
+/// A single pass over the selected offset ranges.
 pub struct Scan<'a> {
     choice: &'a Choice,
     consumer: Consumer,
     done: BTreeMap<TopicPartition, Done>,
-    /// What is left to be read, the present partition last.
+    /// The ranges left to read, with the current partition last.
     left: Vec<(TopicPartition, Range<i64>)>,
     is_assigned: bool,
-    /// Letters may be there twice: a broker that dies may write one again.
+    /// Used to skip duplicates, which a broker may write if it fails midway.
     seen: HashMap<(Option<String>, TopicPartition), HashSet<RecordId>>,
     taken: u64,
-    /// Where there were enough in the middle of what was read.
+    /// Where the scan stopped, if it reached the maximum count in the middle of a fetch.
     stopped: Option<(TopicPartition, i64)>,
 }
 
-/// Where letters are looked for: what comes after it waits for another run.
+/// The offset ranges to scan. Later dead letters are left for another run.
 pub type Stretch = BTreeMap<TopicPartition, Range<i64>>;
 
 async fn consumer(reach: &Reach) -> Result<Consumer> {
@@ -60,8 +61,8 @@ async fn consumer(reach: &Reach) -> Result<Consumer> {
 }
 
 impl Choice {
-    /// Where the letters are that may be meant. Those that their partitions hold no longer become
-    /// `done`.
+    /// Computes the offset ranges that may contain selected dead letters. Offsets below each log
+    /// start offset are added to the checkpoints.
     pub(super) async fn stretch(
         &self,
         admin: &Admin,
@@ -135,10 +136,10 @@ impl<'a> Scan<'a> {
         self.choice.max.is_some_and(|max| self.taken >= max)
     }
 
-    /// The next letters; none at the end.
+    /// Returns the next chunk of dead letters, or `None` at the end.
     ///
     /// # Errors
-    /// When they cannot be read.
+    /// Fails if the dead letters cannot be read.
     pub async fn next(&mut self) -> Result<Option<Portion>> {
         if self.is_enough() {
             return Ok(None);
@@ -163,7 +164,7 @@ impl<'a> Scan<'a> {
         Ok(Some(self.choose(place, range, fetched)))
     }
 
-    /// Where another scan goes on; none when all was looked at.
+    /// Returns where another scan should resume, or `None` if everything was scanned.
     #[must_use]
     pub fn rest(&self) -> Option<(TopicPartition, i64)> {
         let next = self.left.last();
