@@ -1,10 +1,10 @@
-//! All APIs that are served.
+//! The table of all supported APIs.
 
 use super::table::Api;
 use super::{cluster, configs, groups, records, security, topics, transactions};
 use std::sync::OnceLock;
 
-/// In order of their keys.
+/// All APIs, sorted by key.
 pub fn all() -> &'static [&'static Api] {
     static ALL: OnceLock<Vec<&'static Api>> = OnceLock::new();
     ALL.get_or_init(|| {
@@ -23,7 +23,7 @@ pub fn all() -> &'static [&'static Api] {
     })
 }
 
-/// The API with Kafka's number `key`.
+/// Finds an API by its key.
 pub fn find(key: i16) -> Option<&'static Api> {
     let all = all();
     let at = all.binary_search_by_key(&key, |api| api.key).ok()?;

@@ -1,4 +1,4 @@
-//! What the broker knows of an API: its versions, who may call it, and who answers.
+//! The description of an API: its versions, required permissions and handler.
 
 use super::context::RequestContext;
 use crate::protocols::kafka::wire::layout::Shape;
@@ -9,25 +9,25 @@ use kafka_protocol::protocol::{Decodable, Message};
 
 /// One API.
 pub struct Api {
-    /// Kafka's number of it.
+    /// The API key.
     pub key: i16,
-    /// Kafka's name of its request.
+    /// Kafka's name of the request type.
     pub request: &'static str,
-    /// Lowest and newest version served.
+    /// The lowest and highest supported version.
     pub versions: (i16, i16),
-    /// What a caller has to be allowed, where it asks for such a thing.
+    /// The permissions that the handler may check, depending on the request.
     pub needs: &'static [Right],
     pub layout: &'static Shape,
-    /// Version of the header of a request.
+    /// Returns the request header version for an API version.
     pub header_version: fn(i16) -> i16,
-    /// Decodes a request and begins to answer it.
+    /// Decodes a request and starts its handler.
     pub start: fn(RequestContext, Head, Bytes) -> Result<Answer, String>,
-    /// Decodes a request only: how many bytes come after it.
+    /// Only decodes a request. Returns the number of trailing bytes.
     pub skim: fn(Head, Bytes) -> Result<usize, String>,
 }
 
 impl Api {
-    /// Kafka's name of it.
+    /// Kafka's name of the API.
     pub fn name(&self) -> &'static str {
         self.request.strip_suffix("Request").unwrap_or(self.request)
     }
@@ -38,10 +38,10 @@ impl Api {
     }
 }
 
-/// The APIs of a room, a line each: `Request, newest version, file, [rights];`. Their `handle`
-/// functions take a request and give the response. `file::start` sees requests in the order in
-/// which they came, and makes the answer's bytes itself. `file::try_handle` is like `handle`, but
-/// fails when its response grows too large (see `entries`).
+/// Declares a module's APIs, one per line: `Request, highest version, file, [permissions];`. A
+/// `handle` function takes a request and returns the response. `file::start` sees requests in
+/// arrival order and encodes the response itself. `file::try_handle` is like `handle`, but fails if
+/// its response grows too large (see `entries`).
 macro_rules! apis {
     ($($request:ident, $newest:literal, $file:ident $(:: $start:ident)?, [$($operation:ident $resource:ident),*];)*) => {
         pub const APIS: &[$crate::protocols::kafka::api::table::Api] = &[$(
@@ -75,19 +75,19 @@ macro_rules! apis {
     };
 }
 
-/// Decodes a request, and tells how many bytes come after it. The decoder allocates by the counts
-/// that it reads, so `dispatch::parse` has to have checked them.
+/// Decodes a request, and returns it with the number of trailing bytes. The decoder allocates
+/// according to the counts that it reads, so `dispatch::parse` must have checked them.
 pub fn decode<M: Decodable + Message>(head: Head, mut body: Bytes) -> Result<(M, usize), String> {
     let version = codec_version::<M>(head.version);
     let request = M::decode(&mut body, version).map_err(|e| format!("malformed: {e}"))?;
     Ok((request, body.remaining()))
 }
 
-/// Kafka's broker ignores bytes after the request, and librdkafka leaves three after a Metadata v13
+/// Logs trailing bytes. Kafka ignores them, and librdkafka leaves three after a Metadata v13
 /// request for all topics.
 pub fn note_rest(request: &str, head: Head, left: usize) {
     if left > 0 {
-        tracing::debug!("{request} v{} with {left} bytes too many", head.version);
+        tracing::debug!("{request} v{} has {left} trailing bytes", head.version);
     }
 }
 

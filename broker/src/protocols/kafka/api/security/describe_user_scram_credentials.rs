@@ -96,7 +96,7 @@ fn add_keys(results: &mut [DescribeUserScramCredentialsResult], users: &BTreeMap
     }
 }
 
-/// All users, if nobody is asked for.
+/// Describes the requested users, or all users if none are requested.
 fn describe(
     users: &BTreeMap<String, User>,
     mut asked: Vec<String>,

@@ -1,4 +1,5 @@
-//! ExpireDelegationToken (versions 1 and 2): gives a token another end, or ends it at once.
+//! ExpireDelegationToken (versions 1 and 2): changes a token's expiry time, or expires it
+//! immediately.
 
 use super::delegation_tokens::{NO_TIME, change, check_renewer, check_time, find};
 use crate::clock::now_ms;
@@ -26,7 +27,8 @@ pub async fn handle(
     }
 }
 
-/// When that is; of a token that is ended at once Kafka repeats what was asked.
+/// Returns the new expiry time. For a token that is expired immediately, returns the requested
+/// period, as Kafka does.
 async fn expire(
     context: &RequestContext,
     request: &ExpireDelegationTokenRequest,

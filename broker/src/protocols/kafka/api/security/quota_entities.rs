@@ -1,13 +1,13 @@
-//! Whom a quota is for, in Kafka's words.
+//! Quota entities in Kafka's terms.
 
 use crate::metadata::access::quotas::{Entity, Whose};
 
-/// Kafka's names of what an entity may consist of.
+/// Kafka's entity types.
 pub const USER: &str = "user";
 pub const CLIENT: &str = "client-id";
 pub const ADDRESS: &str = "ip";
 
-/// The part of that name; `None` for a name that is none.
+/// The entity's part of this type. `None` if the type is unknown.
 pub fn part<'a>(entity: &'a Entity, name: &str) -> Option<&'a Option<Whose>> {
     Some(match name {
         USER => &entity.user,
@@ -17,7 +17,7 @@ pub fn part<'a>(entity: &'a Entity, name: &str) -> Option<&'a Option<Whose>> {
     })
 }
 
-/// What an entity consists of: the names of its parts, and whose each is. `None` is the default.
+/// The type and name of each part of an entity. A name of `None` is the default.
 pub fn parts(entity: &Entity) -> impl Iterator<Item = (&'static str, Option<&str>)> {
     let all = [
         (USER, &entity.user),

@@ -1,4 +1,4 @@
-//! RenewDelegationToken (versions 1 and 2): lets a token live on, up to its longest life.
+//! RenewDelegationToken (versions 1 and 2): extends a token's validity, up to its maximum lifetime.
 
 use super::delegation_tokens::{NO_TIME, change, check_renewer, check_time, find};
 use crate::clock::now_ms;
@@ -26,7 +26,7 @@ pub async fn handle(
     }
 }
 
-/// Until when it is good then.
+/// Returns the new expiry time.
 async fn renew(
     context: &RequestContext,
     request: &RenewDelegationTokenRequest,

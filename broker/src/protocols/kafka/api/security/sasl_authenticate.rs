@@ -1,4 +1,4 @@
-//! SaslAuthenticate (versions 0 to 2): what a client proves itself with, after a SaslHandshake.
+//! SaslAuthenticate (versions 0 to 2): carries the SASL exchange after a SaslHandshake.
 
 use crate::protocols::kafka::api::context::RequestContext;
 use crate::protocols::kafka::login::{Heard, hear};

@@ -1,5 +1,4 @@
-//! SaslHandshake (versions 0 and 1): the mechanism by which a client is going to log in, or to
-//! renew its login.
+//! SaslHandshake (versions 0 and 1): selects the mechanism for authentication or re-authentication.
 
 use crate::listeners::login::Gate;
 use crate::protocols::kafka::api::context::RequestContext;
@@ -10,7 +9,7 @@ use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{SaslHandshakeRequest, SaslHandshakeResponse};
 use kafka_protocol::protocol::StrBytes;
 
-/// From it on, what follows comes in SaslAuthenticate requests.
+/// From this version on, SASL tokens are wrapped in SaslAuthenticate requests.
 const FIRST_WITH_REQUESTS: i16 = 1;
 
 impl Layout for SaslHandshakeRequest {
@@ -29,7 +28,7 @@ pub async fn handle(
         return response.with_error_code(out_of_turn);
     };
     let Some(mechanism) = gate.find(&request.mechanism) else {
-        let reason = "there is no such mechanism in sasl.enabled.mechanisms";
+        let reason = "the mechanism is not in sasl.enabled.mechanisms";
         refuse(broker, session, ("", &request.mechanism), reason).await;
         let unknown = ResponseError::UnsupportedSaslMechanism.code();
         return response
@@ -38,7 +37,7 @@ pub async fn handle(
     };
     if !login.begin(mechanism, version < FIRST_WITH_REQUESTS) {
         if login.principal().is_none() {
-            let reason = "it names a mechanism twice";
+            let reason = "the client sent a second SaslHandshake";
             refuse(broker, session, ("", mechanism.name()), reason).await;
         }
         return response.with_error_code(out_of_turn);

@@ -1,5 +1,5 @@
-//! AlterPartitionReassignments (versions 0 and 1): begins, changes and cancels moves of partitions.
-//! Answered once the change is committed; the moves themselves take as long as their copies do.
+//! AlterPartitionReassignments (versions 0 and 1): starts, changes and cancels reassignments.
+//! Responds once the change is committed, without waiting for the data to be copied.
 
 use crate::metadata::changes::{Refused, alter_reassignments};
 use crate::metadata::command::ReassignmentChange;
@@ -36,12 +36,12 @@ pub async fn handle(
     if let Err(refused) = context.demand_of_cluster(Operation::Alter) {
         return refuse(request, refused);
     }
-    // Before version 1 the number of replicas could always be changed.
+    // Before version 1 the replication factor could always be changed.
     let factor_may_change = version < 1 || request.allow_replication_factor_change;
     let mut changes = Vec::new();
     let image = context.broker.cluster.metadata.load_full();
     let mut topics: Vec<ReassignableTopicResponse> = Vec::new();
-    // Where in the answer each change's outcome goes.
+    // The position of each change's outcome in the response.
     let mut places = Vec::new();
     for asked in request.topics {
         let topic = image.topic(&asked.name);
@@ -58,7 +58,7 @@ pub async fn handle(
                     response.error_code = ResponseError::UnknownTopicOrPartition.code();
                     response.error_message = Some(text("Unable to find a topic of that name."));
                 }
-                // Cancelling is null, not an empty list.
+                // A cancellation is null, not an empty list.
                 (Some(_), Some(target)) if target.is_empty() => {
                     response.error_code = ResponseError::InvalidReplicaAssignment.code();
                     response.error_message = Some(text(
@@ -105,7 +105,7 @@ pub async fn handle(
     response.with_responses(topics)
 }
 
-/// The same error for all that is named, and for the request.
+/// Returns the same error for the request and all its partitions.
 fn refuse(
     request: AlterPartitionReassignmentsRequest,
     refused: Refused,

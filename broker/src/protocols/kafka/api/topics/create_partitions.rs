@@ -20,7 +20,7 @@ use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse
 use std::time::Duration;
 use tidelog_replication::BrokerId;
 
-/// First version whose clients know THROTTLING_QUOTA_EXCEEDED (KIP-599).
+/// First version whose clients understand THROTTLING_QUOTA_EXCEEDED (KIP-599).
 const FIRST_WITH_QUOTA_ERROR: i16 = 3;
 
 impl Layout for CreatePartitionsRequest {
@@ -41,7 +41,7 @@ pub async fn handle(
     let mut results = Vec::with_capacity(request.topics.len() + repeated.len());
     for some in request.topics.chunks(AT_ONCE) {
         let ahead = Ahead::default();
-        // Side by side, as each waits for the leaders of its new partitions.
+        // Run concurrently, because each waits for the leaders of its new partitions.
         let each = some
             .iter()
             .map(|asked| grow(context, asked, refuses, how, &ahead));
@@ -76,7 +76,8 @@ async fn grow(
     if is_internal(&asked.name) {
         return Err(Refused::new(
             ResponseError::InvalidTopicException,
-            "The number of partitions decides which coordinator a key belongs to.",
+            "Partitions cannot be added to an internal topic, because its partition count \
+             determines the coordinator of each key.",
         ));
     }
     let assignments = asked.assignments.as_ref().map(|all| {

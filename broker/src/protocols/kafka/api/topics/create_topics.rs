@@ -31,9 +31,9 @@ use tidelog_replication::BrokerId;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-/// Topics that are proposed without waiting for one another.
+/// The number of topics that are proposed concurrently.
 pub const AT_ONCE: usize = 100;
-/// First version whose clients know THROTTLING_QUOTA_EXCEEDED (KIP-599).
+/// First version whose clients understand THROTTLING_QUOTA_EXCEEDED (KIP-599).
 const FIRST_WITH_QUOTA_ERROR: i16 = 6;
 
 impl Layout for CreateTopicsRequest {
@@ -72,7 +72,7 @@ pub async fn handle(
     let mut results = Vec::with_capacity(request.topics.len() + repeated.len());
     let mut created = Vec::new();
     let deadline = Instant::now() + limit;
-    // Topics that were created have to be reported, so a full response refuses only the rest.
+    // Created topics must be reported, so a full response rejects only the remaining topics.
     let mut size = ResponseSize::new(context);
     let mut full: Option<Refused> = None;
     for some in request.topics.chunks(AT_ONCE) {
@@ -89,7 +89,7 @@ pub async fn handle(
             results.push(match result {
                 Ok((result, topic)) => {
                     created.extend(topic);
-                    // Twice its size, which leaves half of the response for refusals.
+                    // Count twice the size, which leaves half of the response for rejections.
                     if size
                         .add(2 * result.compute_size(version).unwrap_or(0))
                         .is_err()
@@ -103,7 +103,7 @@ pub async fn handle(
             });
         }
     }
-    // Thousands get their leaders side by side.
+    // Wait after creating all topics, so that their elections run concurrently.
     for topic in &created {
         let left = deadline.saturating_duration_since(Instant::now());
         wait_for_leaders(&context.broker.cluster, topic, 0, left).await;
@@ -113,10 +113,10 @@ pub async fn handle(
     CreateTopicsResponse::default().with_topics(results)
 }
 
-/// Whether the client may create a topic of that name.
+/// Checks that the client may create a topic of this name.
 ///
 /// # Errors
-/// Which right is missing.
+/// Names the missing permission.
 pub fn check_right(context: &RequestContext, name: &str) -> Result<(), Refused> {
     match context.sees(Operation::Create, Resource::Cluster, CLUSTER) {
         true => Ok(()),
@@ -210,7 +210,7 @@ fn new_topic(asked: &CreatableTopic) -> Result<NewTopic, Refused> {
     })
 }
 
-/// Manual assignments in partition order; they must name partitions 0, 1, 2 … once each.
+/// Manual assignments in partition order. They must list partitions 0, 1, 2 … once each.
 fn assignments(asked: &CreatableTopic) -> Result<Option<Vec<Vec<BrokerId>>>, Refused> {
     if asked.assignments.is_empty() {
         return Ok(None);

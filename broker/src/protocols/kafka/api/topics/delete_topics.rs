@@ -18,7 +18,7 @@ use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicN
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// First version whose clients know THROTTLING_QUOTA_EXCEEDED (KIP-599).
+/// First version whose clients understand THROTTLING_QUOTA_EXCEEDED (KIP-599).
 const FIRST_WITH_QUOTA_ERROR: i16 = 5;
 
 impl Layout for DeleteTopicsRequest {
@@ -54,7 +54,7 @@ pub async fn handle(
             .with_error_message(Some(text(refused.message)))
     };
     let repeated = take_repeated(&mut asked, Clone::clone);
-    // Concurrently: without a controller each of them waits for one.
+    // Run concurrently, because without a controller each deletion waits for one.
     let one = |(name, id): (Option<TopicName>, Uuid)| async move {
         let deleted = judged_by_current(&context.broker.cluster, || {
             delete(context, (name.as_ref(), id), version)
@@ -74,17 +74,17 @@ pub async fn handle(
     DeleteTopicsResponse::default().with_responses(responses)
 }
 
-/// Whether the client may do everything to the cluster, and so to its topics.
+/// Whether the client has Delete on the cluster, which covers all topics.
 fn has_all(context: &RequestContext) -> bool {
     context.sees(Operation::Delete, Resource::Cluster, CLUSTER)
 }
 
-/// Whether the client may know if there is such a topic.
+/// Whether the client may learn that this topic exists.
 fn is_seen(context: &RequestContext, name: &str) -> bool {
     has_all(context) || context.sees(Operation::Describe, Resource::Topic, name)
 }
 
-/// The name that an id stands for, if the client may know it.
+/// The name of the topic with this id, if the client may describe it.
 fn name_of(context: &RequestContext, id: Uuid) -> Option<TopicName> {
     let image = context.broker.cluster.metadata.load();
     let topic = image.topic_by_id(id);
@@ -92,7 +92,7 @@ fn name_of(context: &RequestContext, id: Uuid) -> Option<TopicName> {
     seen.map(|topic| TopicName(text(topic.name.clone())))
 }
 
-/// Deletes the topic that a name or, without one, an id stands for in the metadata here.
+/// Deletes a topic by name or, without a name, by id, as resolved in the local metadata.
 async fn delete(
     context: &RequestContext,
     (name, id): (Option<&TopicName>, Uuid),
@@ -100,7 +100,7 @@ async fn delete(
 ) -> Result<Arc<Topic>, Refused> {
     let image = context.broker.cluster.metadata.load_full();
     let (topic, unknown) = match name {
-        // The name may stand for another topic than the id by now.
+        // The name and the id might refer to different topics by now.
         Some(_) if !id.is_nil() => {
             return Err(Refused::new(
                 ResponseError::InvalidRequest,
@@ -134,18 +134,15 @@ async fn delete(
     if is_internal(&topic.name) {
         return Err(Refused::new(
             ResponseError::InvalidTopicException,
-            format!(
-                "'{}' is internal: it holds what coordinators know.",
-                topic.name
-            ),
+            format!("'{}' is internal: it stores coordinator state.", topic.name),
         ));
     }
     let refused = version >= FIRST_WITH_QUOTA_ERROR;
     charge(context, topic.partitions.len(), refused)?;
     match delete_topic(&context.broker.cluster, topic.id).await {
         Ok(()) => Ok(topic),
-        // Of another topic of that name, which this broker still remembered, nothing follows for
-        // the present one.
+        // The local metadata may have had an earlier topic of this name. The error then says
+        // nothing about the current one.
         Err(refused) if refused.error == ResponseError::UnknownTopicOrPartition => {
             Err(Refused::new(unknown, refused.message))
         }

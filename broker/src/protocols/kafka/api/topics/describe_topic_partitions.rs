@@ -1,4 +1,4 @@
-//! DescribeTopicPartitions (KIP-966): topics page by page.
+//! DescribeTopicPartitions (KIP-966): describes topics with pagination.
 
 use super::view::View;
 use crate::protocols::kafka::api::context::RequestContext;
@@ -26,7 +26,7 @@ pub async fn handle(
 ) -> DescribeTopicPartitionsResponse {
     let mut denied = Vec::new();
     let mut response = page(context, request, &mut denied);
-    // They are no part of the pages.
+    // Denied topics are not paginated.
     response.topics.extend(denied.into_iter().map(|name| {
         DescribeTopicPartitionsResponseTopic::default()
             .with_name(Some(TopicName(text(name))))
@@ -35,7 +35,7 @@ pub async fn handle(
     response
 }
 
-/// The next page, and the names of what the client has asked for and may not see.
+/// Returns the next page, and adds requested topics that the client may not describe to `denied`.
 fn page(
     context: &RequestContext,
     request: DescribeTopicPartitionsRequest,
@@ -89,7 +89,7 @@ fn page(
         let shown = Some(TopicName(text(name.clone())));
         let mut described =
             DescribeTopicPartitionsResponseTopic::default().with_name(shown.clone());
-        // Nobody has to ask for them here.
+        // This API always includes the authorized operations.
         described.topic_authorized_operations = context.operations(Resource::Topic, &name);
         let Some(topic) = image.topic(&name) else {
             response

@@ -1,4 +1,5 @@
-//! ElectLeaders (versions 0 to 2): preferred leaders. An unclean election never happens here.
+//! ElectLeaders (versions 0 to 2): elects preferred leaders. Tidelog never performs an unclean
+//! election.
 
 use crate::metadata::changes::Refused;
 use crate::peer_calls::{Outcome, TopicIndex};
@@ -15,12 +16,12 @@ use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicN
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Kafka's `ElectionType`; version 0 knows only the first.
+/// Kafka's `ElectionType`. Version 0 has only the first.
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
-/// First version whose answer has an error of its own.
+/// First version with a top-level error code.
 const FIRST_WITH_ERROR: i16 = 1;
-/// Longest an election is waited for, whatever the client asks for.
+/// The longest wait for an election, regardless of the request.
 const WAIT_MAX_MS: i32 = 60_000;
 
 impl Layout for ElectLeadersRequest {
@@ -49,7 +50,7 @@ pub async fn handle(
     };
     let mut by_topic: BTreeMap<String, Vec<PartitionResult>> = BTreeMap::new();
     for (partition, outcome) in asked.into_iter().zip(outcomes) {
-        // Who asks for all wants to know of those where something was to be done.
+        // A request for all partitions reports only those that needed an election.
         if all && outcome == Err(ResponseError::ElectionNotNeeded) {
             continue;
         }
@@ -68,7 +69,7 @@ pub async fn handle(
     )
 }
 
-/// The same error for all that is named.
+/// Returns the same error for all requested partitions.
 fn refuse(request: ElectLeadersRequest, refused: Refused, version: i16) -> ElectLeadersResponse {
     let code = refused.error.code();
     let message = text(refused.message);
@@ -89,7 +90,7 @@ fn refuse(request: ElectLeadersRequest, refused: Refused, version: i16) -> Elect
         .with_replica_election_results(topics.collect())
 }
 
-/// The partitions a request names, or all there are.
+/// The requested partitions, or all partitions.
 fn partitions(context: &RequestContext, request: &ElectLeadersRequest) -> Vec<TopicIndex> {
     let one = |topic: &str, partition| TopicIndex {
         topic: topic.to_owned(),
@@ -110,8 +111,8 @@ fn partitions(context: &RequestContext, request: &ElectLeadersRequest) -> Vec<To
     }
 }
 
-/// With a leader there is nothing to do; without one, whatever could lead might lack acknowledged
-/// records.
+/// Always fails. With a leader no election is needed, and without one any candidate might lack
+/// acknowledged records.
 fn unclean(context: &RequestContext, asked: &TopicIndex) -> Outcome {
     let image = context.broker.cluster.metadata.load();
     let meta = image
@@ -136,9 +137,9 @@ fn result(partition: i32, outcome: Outcome) -> PartitionResult {
             "The preferred replica is not alive, or has not caught up."
         }
         ResponseError::EligibleLeadersNotAvailable => {
-            "A majority of the replicas is needed: an unclean election is never held."
+            "A majority of the replicas is needed: unclean elections are not supported."
         }
-        _ => "The preferred replica does not lead yet.",
+        _ => "The preferred replica is not the leader yet.",
     };
     result
         .with_error_code(error.code())

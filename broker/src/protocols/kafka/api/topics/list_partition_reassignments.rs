@@ -1,4 +1,4 @@
-//! ListPartitionReassignments (version 0): partitions under way to other replicas.
+//! ListPartitionReassignments (version 0): lists the reassignments in progress.
 
 use crate::metadata::PartitionMeta;
 use crate::metadata::changes::Refused;
@@ -61,7 +61,7 @@ pub async fn handle(
         .with_topics(topics)
 }
 
-/// An error for the request. As in Kafka, what it names is there, with nothing in it.
+/// An error response. As in Kafka, it lists the requested partitions without replicas.
 fn refuse(
     request: ListPartitionReassignmentsRequest,
     refused: Refused,

@@ -1,4 +1,4 @@
-//! Metadata (versions 0 to 13): brokers, topics, leaders; creates topics on demand.
+//! Metadata (versions 0 to 13): brokers, topics and leaders. Also auto-creates topics.
 
 use super::create_topics::check_right;
 use super::mutation_quota::charge_topic;
@@ -20,14 +20,15 @@ use kafka_protocol::messages::{BrokerId, TopicName};
 use std::collections::HashSet;
 use std::time::Duration;
 
-/// First version that asks for topics by id. Two before it have the field, and refuse it.
+/// First version that can request topics by id. The two before it have the field but reject its
+/// use.
 const FIRST_BY_ID: i16 = 12;
-/// First version that tells a leader without the client's listener from none.
+/// First version that distinguishes a leader without the client's listener from no leader.
 const FIRST_WITHOUT_LISTENERS: i16 = 6;
 
-/// How long an on-demand creation waits for leaders; the client asks again anyway.
+/// How long auto-creation waits for leaders. The client retries anyway.
 const CREATE_WAIT: Duration = Duration::from_secs(3);
-/// Topics that one request creates on demand. The next request creates more.
+/// The most topics that one request auto-creates. The next request creates more.
 const CREATIONS_MAX: usize = 1_000;
 
 impl Layout for MetadataRequest {
@@ -57,8 +58,8 @@ pub async fn handle(
         if version < FIRST_BY_ID && asked.iter().any(|a| name_asked(a).is_none()) {
             return refuse(asked);
         }
-        // A topic is described once, however often it is named. Names that come with an id do
-        // not count, except that the response repeats whether there was one.
+        // Each topic is described once, however often it is requested. A name that comes with an id
+        // is ignored, except that the response echoes whether there was one.
         let mut seen = HashSet::new();
         asked.retain(|a| seen.insert((a.topic_id, name_asked(a).cloned(), a.name.is_some())));
     }
@@ -90,7 +91,8 @@ pub async fn handle(
             partition.error_code = ResponseError::LeaderNotAvailable.code();
         }
     }
-    // What is not told of says nothing about a topic.
+    // Unknown ids and denied topics get no authorized operations, which would reveal something
+    // about them.
     let untold = [
         ResponseError::UnknownTopicId.code(),
         ResponseError::TopicAuthorizationFailed.code(),
@@ -128,7 +130,7 @@ pub async fn handle(
         .with_cluster_authorized_operations(of_cluster)
 }
 
-/// The answer to a request that makes no sense as a whole.
+/// The response to a request that is invalid as a whole.
 fn refuse(asked: &[MetadataRequestTopic]) -> MetadataResponse {
     let topics = asked.iter().map(|a| {
         MetadataResponseTopic::default()
@@ -139,7 +141,7 @@ fn refuse(asked: &[MetadataRequestTopic]) -> MetadataResponse {
     MetadataResponse::default().with_topics(topics.collect())
 }
 
-/// Creates what is not there. What the client may not create is added to what it is `denied`.
+/// Auto-creates missing topics. Adds those that the client may not create to `denied`.
 async fn create_missing(
     context: &RequestContext,
     asked: &[MetadataRequestTopic],
@@ -174,15 +176,15 @@ async fn create_missing(
                 Err(refused) => Err(refused),
             }
         };
-        // Whatever the reason, the answer below says that the topic is not there.
+        // Whatever the reason, the response reports the topic as unknown.
         if let Err(refused) = created {
-            tracing::info!(topic = %**name, "not created on demand: {}", refused.message);
+            tracing::info!(topic = %**name, "cannot auto-create topic: {}", refused.message);
         }
     }
 }
 
-/// The name a topic is asked for by. As in Kafka the id counts where there is one: Java's client
-/// asks by id with an empty name.
+/// The name by which a topic is requested. As in Kafka, an id takes precedence: the Java client
+/// requests by id with an empty name.
 fn name_asked(asked: &MetadataRequestTopic) -> Option<&TopicName> {
     asked.name.as_ref().filter(|_| asked.topic_id.is_nil())
 }
@@ -196,9 +198,9 @@ fn answer(
     let unknown = |error: ResponseError| {
         MetadataResponseTopic::default()
             .with_error_code(error.code())
-            // Kafka tells no name for an unknown id. Java's client from 4.1 on fails at that: a
-            // consumer that is subscribed to a pattern learns of no topic any more once one is
-            // deleted. It asks with an empty name.
+            // Kafka returns no name for an unknown id, which breaks the Java client from 4.1 on: a
+            // consumer with a pattern subscription stops discovering topics once one is deleted.
+            // That client sends an empty name, which is echoed.
             .with_name(asked.name.clone())
             .with_topic_id(asked.topic_id)
     };

@@ -1,4 +1,4 @@
-//! Topics, and where their partitions are.
+//! APIs for topics and the placement of their partitions.
 
 mod alter_partition_reassignments;
 mod create_partitions;

@@ -1,4 +1,4 @@
-//! What making and deleting partitions takes of a client's quota.
+//! Charges the creation and deletion of partitions to a client's quota.
 
 use crate::coordinator::topic::is_internal;
 use crate::metadata::changes::{NewTopic, Refused, judged_by_current, plan_topic};
@@ -6,11 +6,11 @@ use crate::metadata::placement::Ahead;
 use crate::protocols::kafka::api::context::RequestContext;
 use kafka_protocol::error::ResponseError;
 
-/// Charges so many partitions. Clients of versions without an error for it are never `refused`:
-/// they only pause.
+/// Charges a number of partitions. `strict` is false for request versions that lack the quota
+/// error, whose clients are only throttled.
 ///
 /// # Errors
-/// THROTTLING_QUOTA_EXCEEDED where the quota is used up, and the client may be told.
+/// THROTTLING_QUOTA_EXCEEDED if the quota is exhausted and `strict` is set.
 pub fn charge(context: &RequestContext, partitions: usize, refused: bool) -> Result<(), Refused> {
     let bill = context.bill.as_ref();
     match bill.is_none_or(|bill| bill.change_partitions(partitions, refused)) {
@@ -22,10 +22,10 @@ pub fn charge(context: &RequestContext, partitions: usize, refused: bool) -> Res
     }
 }
 
-/// The same for those of a topic that is to be made.
+/// Charges the partitions of a new topic.
 ///
 /// # Errors
-/// As [`charge`], and when there can be no such topic.
+/// As [`charge`]. Also fails if the topic is invalid.
 pub async fn charge_topic(
     context: &RequestContext,
     new: &NewTopic,
@@ -42,7 +42,7 @@ pub async fn charge_topic(
     charge(context, plan.partitions.len(), refused)
 }
 
-/// The same for those that a topic gets if it is to have `count`.
+/// Charges the partitions that growing a topic to `count` adds.
 ///
 /// # Errors
 /// As [`charge`].
@@ -56,7 +56,7 @@ pub fn charge_new(
     let present = known.map(|topic| topic.partitions.len());
     let count = usize::try_from(count).unwrap_or(0);
     match present.and_then(|present| count.checked_sub(present)) {
-        // What else is wrong with it has errors of its own.
+        // The handler rejects such a request with its own error.
         None | Some(0) => Ok(()),
         Some(new) => charge(context, new, refused),
     }

@@ -1,5 +1,5 @@
-//! Brokers and partitions as a client is told of them: by the addresses of the listener that it
-//! came in by. A broker without that listener is none to it, and what that one leads has no leader.
+//! Brokers and partitions as reported to a client, with the addresses of its listener. A broker
+//! without that listener is omitted, and its partitions appear leaderless.
 
 use crate::cluster::Cluster;
 use crate::metadata::{BrokerMeta, MetadataImage, PartitionMeta};
@@ -12,7 +12,7 @@ use kafka_protocol::messages::BrokerId;
 pub struct View<'a> {
     cluster: &'a Cluster,
     pub image: &'a MetadataImage,
-    /// The name of its listener.
+    /// The name of the client's listener.
     listener: &'a str,
 }
 
@@ -28,20 +28,20 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Registered brokers that have the client's listener, whether or not they live.
+    /// The registered brokers that have the client's listener, whether or not they are alive.
     pub fn brokers(self) -> impl Iterator<Item = Reachable<'a>> {
         let ids = self.image.brokers.keys();
         ids.filter_map(move |id| self.broker(*id))
     }
 
-    /// One of them.
+    /// One broker, if it has the client's listener.
     pub fn broker(self, id: tidelog_replication::BrokerId) -> Option<Reachable<'a>> {
         let broker = self.image.brokers.get(&id)?;
         let (host, port) = broker.address_for(self.listener)?;
         Some((broker, host, port))
     }
 
-    /// Brokers heard of a moment ago.
+    /// The brokers that have been heard from recently.
     pub fn alive(self) -> Vec<tidelog_replication::BrokerId> {
         self.cluster.node.alive_brokers()
     }
@@ -50,8 +50,8 @@ impl<'a> View<'a> {
         self.broker(id).is_some()
     }
 
-    /// Leader of the metadata group, −1 while there is none. Any broker does its work, so it is
-    /// this one where the client has no way to the leader.
+    /// The metadata leader, or −1 if there is none. Any broker can handle controller requests, so
+    /// this broker is reported if the client cannot reach the leader.
     pub fn controller(self) -> BrokerId {
         let leader = self.cluster.node.metadata_leader();
         let told = leader.map(|leader| match self.reaches(leader) {
@@ -61,7 +61,7 @@ impl<'a> View<'a> {
         BrokerId(told.map_or(-1, |b| b.0))
     }
 
-    /// Tells of one partition, `alive` being the brokers that are.
+    /// Describes one partition. `alive` lists the live brokers.
     pub fn partition(
         self,
         partition: &PartitionMeta,
@@ -107,7 +107,7 @@ impl<'a> View<'a> {
     }
 }
 
-/// A partition as clients are told of it.
+/// A partition as reported to clients.
 pub struct PartitionState {
     pub error_code: i16,
     pub leader: BrokerId,

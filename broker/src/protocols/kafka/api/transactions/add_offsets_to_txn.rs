@@ -1,5 +1,5 @@
-//! AddOffsetsToTxn (versions 0 to 4): makes a group's offsets part of a transaction, which is the
-//! partition of `__consumer_offsets` they go to.
+//! AddOffsetsToTxn (versions 0 to 4): adds a group's partition of `__consumer_offsets` to a
+//! transaction.
 
 use super::transactional;
 use crate::coordinator::topic::{self, CONSUMER_OFFSETS, partition_for};

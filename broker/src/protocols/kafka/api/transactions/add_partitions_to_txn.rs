@@ -1,5 +1,5 @@
-//! AddPartitionsToTxn (versions 0 to 5): makes partitions part of a transaction. From version 4 on
-//! it is for brokers, with several transactions in one request, and may only ask whether they are
+//! AddPartitionsToTxn (versions 0 to 5): adds partitions to a transaction. From version 4 on it is
+//! for brokers, batches several transactions, and can verify partitions without adding them
 //! (KIP-890).
 
 use super::transactional;
@@ -87,7 +87,7 @@ async fn add(
     let broker = &context.broker;
     let partitions = transactional::partitions(&topics);
     let count = partitions.len();
-    // Brokers have asked for the rights of their clients.
+    // A broker has already authorized its client.
     let is_client = version < BATCHED;
     let mut codes = if is_client && !context.may(Operation::Write, Resource::TransactionalId, id) {
         vec![ResponseError::TransactionalIdAuthorizationFailed.code(); count]
@@ -122,7 +122,7 @@ async fn add(
     results.collect()
 }
 
-/// What is wrong with each partition, in order, if anything is.
+/// Returns the error of each partition, in order, if any partition has one.
 fn refused(
     context: &RequestContext,
     topics: &[AddPartitionsToTxnTopic],

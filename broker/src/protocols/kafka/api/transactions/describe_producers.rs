@@ -1,8 +1,8 @@
-//! DescribeProducers (version 0, KIP-664): the producers a partition knows, and their open
+//! DescribeProducers (version 0, KIP-664): the producers of a partition, and their open
 //! transactions.
 //!
-//! Any replica answers, as each knows them: `kafka-transactions find-hanging` asks one broker about
-//! all that it has.
+//! Any replica responds, because each has the producer state and `kafka-transactions find-hanging`
+//! queries one broker for all its replicas.
 
 use crate::metadata::changes::{Refused, check_topic_name};
 use crate::partitions::find::{find_partition, find_topic};

@@ -1,4 +1,5 @@
-//! DescribeTransactions (version 0, KIP-664): transactional ids coordinated here.
+//! DescribeTransactions (version 0, KIP-664): describes transactional ids that this broker
+//! coordinates.
 
 use crate::broker::Broker;
 use crate::coordinator::transaction::{Answer, Described, Request};

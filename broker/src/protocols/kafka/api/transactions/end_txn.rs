@@ -1,6 +1,5 @@
-//! EndTxn (versions 0 to 5): commits or aborts. From version 5 on the producer gets a new epoch
-//! with the answer (KIP-890), so that nothing of this transaction can be taken for a part of the
-//! next.
+//! EndTxn (versions 0 to 5): commits or aborts a transaction. From version 5 on the response
+//! carries a new epoch (KIP-890), so that a late write cannot become part of the next transaction.
 
 use super::{init_producer_id, transactional};
 use crate::coordinator::transaction::state::{Identity, VERSION_2};
@@ -12,7 +11,7 @@ use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{EndTxnRequest, EndTxnResponse, ProducerId};
 
 const KNOWS_FENCED: i16 = 2;
-/// First version of transaction version 2.
+/// The first version that uses transaction version 2.
 const BUMPS: i16 = 5;
 
 impl Layout for EndTxnRequest {

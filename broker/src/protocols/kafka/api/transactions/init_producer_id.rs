@@ -1,5 +1,6 @@
-//! InitProducerId (versions 0 to 5; KIP-98, KIP-360): without a transactional id any broker gives
-//! out an id never used before; with one, its coordinator does, and fences whoever had it.
+//! InitProducerId (versions 0 to 5; KIP-98, KIP-360). Without a transactional id, any broker
+//! assigns an unused producer id. With one, its coordinator assigns the id and epoch, and fences
+//! the previous producer.
 
 use super::transactional;
 use crate::broker::Broker;
@@ -11,7 +12,7 @@ use crate::security::{Operation, Resource};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
 
-/// First version in which the client says what it has, and knows PRODUCER_FENCED.
+/// First version whose clients understand PRODUCER_FENCED.
 const KNOWS_FENCED: i16 = 4;
 
 impl Layout for InitProducerIdRequest {
@@ -43,7 +44,8 @@ async fn init(
 ) -> Result<Identity, ResponseError> {
     let broker = &context.broker;
     let Some(id) = request.transactional_id.as_deref() else {
-        // Producers are idempotent by default: whoever may write somewhere has to get an id.
+        // Producers are idempotent by default, so any client that may write to some topic must get
+        // an id.
         let may_write = context.may_to_any(Operation::Write, Resource::Topic);
         if !may_write && !context.may_to_cluster(Operation::IdempotentWrite) {
             return Err(ResponseError::ClusterAuthorizationFailed);
@@ -79,7 +81,7 @@ async fn init(
     }
 }
 
-/// A producer id never given out before.
+/// Returns a producer id that has never been assigned.
 pub async fn fresh(broker: &Broker) -> Result<i64, ResponseError> {
     let next = broker.producer_ids.next(&broker.cluster).await;
     next.map_err(|_| ResponseError::CoordinatorNotAvailable)

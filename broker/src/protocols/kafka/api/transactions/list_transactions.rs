@@ -1,4 +1,5 @@
-//! ListTransactions (versions 0 to 2; KIP-664, KIP-1152): all transactional ids coordinated here.
+//! ListTransactions (versions 0 to 2; KIP-664, KIP-1152): lists the transactional ids that this
+//! broker coordinates.
 
 use crate::coordinator::Unavailable;
 use crate::coordinator::transaction::{Answer, Filters, Request};
@@ -14,7 +15,7 @@ use kafka_protocol::messages::{
 };
 use std::collections::{BTreeSet, HashSet};
 
-/// States tools may ask for; the last two are never seen.
+/// The valid state filters. The last two states never occur.
 const STATES: [&str; 8] = [
     "Empty",
     "Ongoing",
@@ -71,7 +72,7 @@ pub async fn handle(
     }
 }
 
-/// The whole id has to match.
+/// Compiles the pattern, which must match the whole id.
 fn pattern(asked: Option<&str>) -> Result<Option<regex::Regex>, ResponseError> {
     let Some(asked) = asked.filter(|p| !p.is_empty()) else {
         return Ok(None);
@@ -98,7 +99,7 @@ async fn list(
                     .with_transaction_state(text(t.state))
             })),
             Ok(_) => return Err(ResponseError::UnknownServerError),
-            // It leads no more: another broker lists what was there.
+            // This broker no longer leads the shard. Its new coordinator lists its transactions.
             Err(_) => {}
         }
     }

@@ -1,4 +1,4 @@
-//! Transactions, and the producers that write them.
+//! APIs for transactions and producer ids.
 
 mod add_offsets_to_txn;
 mod add_partitions_to_txn;

@@ -1,11 +1,11 @@
-//! What the transactional APIs share.
+//! Code shared by the transaction APIs.
 
 use crate::metadata::MetadataImage;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::TopicName;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 
-/// Clients of before KIP-588 do not know PRODUCER_FENCED.
+/// Replaces PRODUCER_FENCED for clients that predate KIP-588.
 pub fn fenced(error: ResponseError, known: bool) -> ResponseError {
     if error == ResponseError::ProducerFenced && !known {
         ResponseError::InvalidProducerEpoch
@@ -23,7 +23,7 @@ pub fn partitions(topics: &[AddPartitionsToTxnTopic]) -> Vec<(TopicName, i32)> {
     each.collect()
 }
 
-/// Whether there is such a partition.
+/// Whether the partition exists.
 pub fn exists(image: &MetadataImage, topic: &str, partition: i32) -> bool {
     let count = image.topic(topic).map_or(0, |t| t.partitions.len());
     usize::try_from(partition).is_ok_and(|p| p < count)

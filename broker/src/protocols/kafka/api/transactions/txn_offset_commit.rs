@@ -1,4 +1,5 @@
-//! TxnOffsetCommit (versions 0 to 6): committed offsets that become visible with their transaction.
+//! TxnOffsetCommit (versions 0 to 6): commits offsets that become visible when their transaction
+//! commits.
 
 use super::transactional;
 use crate::broker::Broker;
@@ -21,14 +22,14 @@ use tidelog_proto_kafka::txn_offset_commit::{
 use tidelog_proto_kafka::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use tokio::time::Instant;
 
-/// How long the transaction's coordinator may take.
+/// How long to retry requests to the transaction coordinator.
 const ASK_LIMIT: Duration = Duration::from_secs(5);
 /// First version that names topics by id.
 const BY_ID: i16 = 6;
-/// First version whose clients leave it to the broker to add the group's partition.
+/// First version whose clients rely on the broker to add the group's partition to the transaction.
 const ADDS_IMPLICITLY: i16 = 5;
 const KNOWS_ABORTABLE: i16 = 4;
-/// Clients before do not stand COORDINATOR_LOAD_IN_PROGRESS.
+/// Older clients cannot handle COORDINATOR_LOAD_IN_PROGRESS.
 const KNOWS_LOADING: i16 = 2;
 
 type Outcomes = HashMap<(String, i32), Result<(), ResponseError>>;
@@ -58,7 +59,7 @@ pub async fn handle(
             topic.name = text(image.topic_name(topic.topic_id));
         }
     }
-    // An id that nobody knows has no name to ask for.
+    // An unknown topic id has no name to authorize.
     let names = request.topics.iter().map(|topic| topic.name.as_str());
     let named = names.filter(|name| version < BY_ID || !name.is_empty());
     let denied = named.filter(|name| !context.may(Operation::Read, Resource::Topic, name));
@@ -90,7 +91,7 @@ pub async fn handle(
     answer(&request, code)
 }
 
-/// The answer with an error code for each topic and partition.
+/// Builds the response from each partition's error code.
 fn answer(
     request: &TxnOffsetCommitRequest,
     code: impl Fn(&str, i32) -> i16,
@@ -183,7 +184,7 @@ async fn commit(
                         asked.confirmed = Confirmed::ForEpoch;
                     }
                     Ok(()) => asked.confirmed = Confirmed::At { marks },
-                    // From the beginning: the marker of the transaction before may have come.
+                    // Start over, because the previous transaction's marker may have arrived.
                     Err(error) if retry.after(error).await => {}
                     Err(error) => return Err(unconfirmed(error)),
                 }
@@ -194,7 +195,7 @@ async fn commit(
     }
 }
 
-/// Adds the group's partition to the transaction, or with older clients looks whether it is part of
+/// Adds the group's partition to the transaction or, for older clients, verifies that it is part of
 /// it.
 async fn ask(broker: &Broker, id: &str, asked: &TxnCommitRequest) -> Result<(), ResponseError> {
     let partitions = {
@@ -218,7 +219,7 @@ async fn ask(broker: &Broker, id: &str, asked: &TxnCommitRequest) -> Result<(), 
 fn unconfirmed(error: ResponseError) -> ResponseError {
     match error {
         ResponseError::ProducerFenced => ResponseError::InvalidProducerEpoch,
-        // Of the transaction's coordinator, not the group's: the client tries again.
+        // The transaction coordinator is unavailable, not the group's. The client retries.
         error if remote::is_passing(error) => ResponseError::CoordinatorNotAvailable,
         error => error,
     }

@@ -1,5 +1,5 @@
-//! WriteTxnMarkers (versions 1 and 2): ends a transaction in partitions led here. Brokers of this
-//! cluster use their own channel; this is for tools that end a hanging transaction (KIP-664).
+//! WriteTxnMarkers (versions 1 and 2): ends a transaction in partitions that this broker leads.
+//! Brokers use their own RPC, so this API serves tools that abort a hanging transaction (KIP-664).
 
 use crate::coordinator::topic::is_internal;
 use crate::coordinator::transaction::markers::{self, TxnMarker};
@@ -27,7 +27,7 @@ pub async fn handle(
     request: WriteTxnMarkersRequest,
     _version: i16,
 ) -> WriteTxnMarkersResponse {
-    // Tools are an administrator's.
+    // Alter on the cluster suffices, because administrators run these tools.
     let is_allowed = context.sees(Operation::Alter, Resource::Cluster, CLUSTER)
         || context.may_to_cluster(Operation::ClusterAction);
     let mut results = Vec::with_capacity(request.markers.len());
