@@ -1,8 +1,8 @@
-//! Gives the blocks of removed files back to the file system a few at a time.
+//! Frees the blocks of deleted files gradually.
 //!
-//! Removing a file frees all of them at once. Where the file system tells the disk of each that is
-//! free (`discard`), every write to that disk waits for it: a few hundred MiB hold up all journals
-//! there for some tenths of a second.
+//! Deleting a file frees all its blocks at once. On a file system mounted with `discard`, every
+//! write to the disk waits for that: a few hundred MiB stall all journals on the disk for some
+//! tenths of a second.
 
 use parking_lot::Mutex;
 use rustix::fs::{FallocateFlags, fallocate, fstat, fstatvfs};
@@ -14,20 +14,20 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// Of smaller files all blocks go at once.
+/// Smaller files are freed at once.
 const BYTES_MIN: u64 = 8 * 1024 * 1024;
-/// Freed at a time.
+/// Bytes freed per step.
 const STEP: u64 = 4 * 1024 * 1024;
-/// Pause between two steps, in times that one took, and at least.
+/// The pause between two steps as a multiple of a step's duration, and its minimum.
 const APART: u32 = 4;
 const APART_MIN: Duration = Duration::from_millis(5);
-/// Each takes an open file. What comes while there are so many is freed at once.
+/// Maximum queued files, each of which holds a file descriptor. Further files are freed at once.
 pub const FILES_MAX: usize = 64;
-/// With less than this free on the disk there are no pauses.
+/// Below this much free disk space, there are no pauses.
 const SCARCE_BYTES: u64 = 4 << 30;
 
-/// A file with several users. When the last of them is done with it, and it has no name any more,
-/// its blocks are given back.
+/// A file with several users. If it is unlinked when the last user drops it, its blocks are freed
+/// gradually.
 pub struct SharedFile(File);
 
 impl From<File> for SharedFile {
@@ -65,7 +65,7 @@ impl Drop for SharedFile {
 #[derive(Default)]
 struct Gone {
     files: VecDeque<File>,
-    /// A thread is about them.
+    /// Whether a thread is draining the queue.
     is_served: bool,
 }
 
@@ -74,10 +74,10 @@ static GONE: Mutex<Gone> = Mutex::new(Gone {
     is_served: false,
 });
 
-/// Removes a file that nobody uses.
+/// Deletes a file that is not in use.
 ///
 /// # Errors
-/// When it is not there, or cannot be removed.
+/// Fails if the file does not exist or cannot be deleted.
 pub fn remove_file(path: &Path) -> io::Result<()> {
     let file = OpenOptions::new().write(true).open(path);
     std::fs::remove_file(path)?;
@@ -87,7 +87,7 @@ pub fn remove_file(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Sees to the blocks of a file that is about to be closed, if it has no name any more.
+/// Queues a file that is about to be closed for gradual freeing, if it is large and unlinked.
 fn give_back(file: &File) {
     let is_large = |stat: rustix::fs::Stat| {
         stat.st_nlink == 0 && stat.st_blocks.unsigned_abs() * 512 >= BYTES_MIN
@@ -123,13 +123,13 @@ fn serve() {
         let Some(file) = file else {
             return;
         };
-        // What is left is freed as it is closed.
+        // Any remaining blocks are freed when the file is closed.
         let _ = free(&file);
     }
 }
 
-/// Leaves holes where the blocks were. The length stays, so that other processes that still have
-/// the file open find zeros, and not its end.
+/// Punches holes over the whole file. The length is kept, so that other processes that still have
+/// it open read zeros instead of end of file.
 fn free(file: &File) -> io::Result<()> {
     let mut left = file.metadata()?.len();
     while left > 0 {
@@ -167,7 +167,7 @@ mod tests {
     fn await_blocks(file: &File, wanted: impl Fn(u64) -> bool) {
         let end = Instant::now() + Duration::from_secs(60);
         while !wanted(file.metadata().expect("metadata").blocks()) {
-            assert!(Instant::now() < end, "the blocks stay as they are");
+            assert!(Instant::now() < end, "the blocks were not freed in time");
             std::thread::sleep(Duration::from_millis(5));
         }
     }
@@ -183,7 +183,7 @@ mod tests {
         drop(shared.clone());
         let mut byte = [0];
         shared.read_exact_at(&mut byte, 0).expect("read");
-        assert_eq!(byte, [7], "it is still in use");
+        assert_eq!(byte, [7], "the file is still in use");
         drop(shared);
         await_blocks(&other, |blocks| blocks == 0);
         assert_eq!(other.metadata().expect("metadata").len(), BYTES_MIN + 1);
@@ -194,10 +194,10 @@ mod tests {
         let dir = crate::test_disk::scratch();
         let (path, copy) = (dir.path().join("file"), dir.path().join("copy"));
         let file = large(&path);
-        std::fs::hard_link(&path, &copy).expect("a second name");
+        std::fs::hard_link(&path, &copy).expect("a hard link");
         remove_file(&path).expect("removed");
         drop(SharedFile::from(file));
-        // Whatever comes after it in the queue is freed later.
+        // The queue is FIFO, so once the next file is freed, the first has been handled.
         let next = dir.path().join("next");
         let other = large(&next);
         remove_file(&next).expect("removed");

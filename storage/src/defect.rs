@@ -1,28 +1,27 @@
-//! Defects that can be switched on, so that tests of whole clusters can show that they would
-//! notice.
+//! Injectable defects, which prove that the cluster tests would detect such bugs.
 //!
-//! Only builds with the feature `defects` have them, and no build that anybody uses has it. There
-//! the variable `TIDELOG_DEFECT` names the one that is on; see `docs/testing.md`.
+//! They exist only in builds with the `defects` feature, which no production build has. The
+//! environment variable `TIDELOG_DEFECT` selects one; see `docs/testing.md`.
 
-/// Something done wrongly on purpose.
+/// A deliberate bug.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Defect {
-    /// `ack-before-write`: the journal tells that entries are durable a while before it writes
-    /// them.
+    /// `ack-before-write`: the journal reports entries as durable some time before it writes them.
     AckBeforeWrite,
-    /// `ack-before-fsync`: the journal writes, and never syncs.
+    /// `ack-before-fsync`: the journal writes but never syncs.
     AckBeforeFsync,
-    /// `apply-before-commit`: a leader takes entries for committed that only it has: it counts what
-    /// followers have been sent as if they had answered.
+    /// `apply-before-commit`: the leader commits entries that only it has, by counting sent entries
+    /// as acknowledged.
     ApplyBeforeCommit,
-    /// `no-dedupe`: a batch that is sent again is written again.
+    /// `no-dedupe`: a retried batch is written again.
     NoDedupe,
-    /// `last-stable-offset`: it lies one beyond the first record of an open transaction.
+    /// `last-stable-offset`: the last stable offset is one past the first record of an open
+    /// transaction.
     LastStableOffset,
 }
 
 impl Defect {
-    /// Whether it is switched on.
+    /// Whether this defect is enabled.
     #[cfg(feature = "defects")]
     pub fn is_on(self) -> bool {
         use std::sync::OnceLock;
@@ -38,7 +37,7 @@ impl Defect {
         on == name
     }
 
-    /// Never.
+    /// Always false without the `defects` feature.
     #[cfg(not(feature = "defects"))]
     pub const fn is_on(self) -> bool {
         false

@@ -1,4 +1,4 @@
-//! What can go wrong on disk.
+//! Storage errors.
 
 use crate::batch::BatchError;
 use crate::ids::Offset;
@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 pub enum StorageError {
     #[error("{}: {source}", path.display())]
     Io { path: PathBuf, source: io::Error },
-    /// The disk has no room, or the process too many open files; nothing visible was written, and the
-    /// same call may be made again.
+    /// The disk is full or the process has too many open files. Nothing visible was written, and
+    /// the call may be retried.
     #[error("{}: {cause}", path.display())]
     DiskFull { path: PathBuf, cause: Shortage },
     /// `offset` is not within `[start, end)`.
@@ -21,13 +21,13 @@ pub enum StorageError {
         start: Offset,
         end: Offset,
     },
-    /// A newer build has written it: nothing is wrong with it.
+    /// The data is intact, but was written by a newer build.
     #[error(
         "{}: {what} is not known to this build: start the broker with the build that wrote it",
         path.display()
     )]
     Newer { path: PathBuf, what: String },
-    /// Stored bytes do not mean anything.
+    /// The stored data is corrupt.
     #[error("{}: corrupt: {reason}", path.display())]
     Corrupt { path: PathBuf, reason: String },
     #[error(transparent)]
@@ -58,13 +58,13 @@ impl Shortage {
     }
 }
 
-/// Whether something failed only as the disk is full, or too many files are open: it may work later.
+/// Whether the error is a full disk or too many open files, so that a retry may succeed.
 pub(crate) fn is_for_want_of_room(error: &io::Error) -> bool {
     Shortage::of(error).is_some()
 }
 
 impl StorageError {
-    /// An I/O error with its path; what ends by itself becomes [`StorageError::DiskFull`].
+    /// Wraps an I/O error with its path. A resource shortage becomes [`StorageError::DiskFull`].
     pub fn from_io(path: &Path, source: io::Error) -> StorageError {
         let path = path.to_owned();
         match Shortage::of(&source) {

@@ -1,4 +1,4 @@
-//! What the fuzzer checks (`fuzz/`), for a moment: with its seeds, and others made of them.
+//! Runs the fuzz targets (`fuzz/`) briefly, on their seeds and on mutations of them.
 
 use crate::fuzz_seeds::corpus;
 use proptest::collection::vec;
@@ -10,7 +10,7 @@ mod journal_reader;
 #[path = "../../fuzz/checks/record_batch.rs"]
 mod record_batch;
 
-/// One change of some bytes.
+/// One mutation of an input.
 #[derive(Debug, Clone)]
 enum Edit {
     Set(Index, u8),
@@ -45,7 +45,7 @@ impl Edit {
 
 fn any_edit() -> impl Strategy<Value = Edit> {
     let at = any::<Index>;
-    // Lengths, counts and offsets go wrong at their ends.
+    // Lengths, counts and offsets fail at their boundary values.
     let extreme = select(vec![0, 1, 0x7f, 0x80, 0xfe, 0xff]);
     prop_oneof![
         (at(), extreme).prop_map(|(at, value)| Edit::Set(at, value)),
@@ -56,7 +56,7 @@ fn any_edit() -> impl Strategy<Value = Edit> {
     ]
 }
 
-/// The seeds of a target, each with a few changes.
+/// The seeds of a target, each with a few mutations.
 fn any_input(target: &str) -> impl Strategy<Value = Vec<u8>> + use<> {
     let files = std::fs::read_dir(corpus(target)).expect("the seeds");
     let read = files.map(|file| std::fs::read(file.expect("a seed").path()).expect("its bytes"));

@@ -1,5 +1,5 @@
-//! The seeds in `fuzz/corpus/`: what the fuzzer starts from. After a change of a format make them
-//! anew: `cargo test -p tidelog-storage write_seeds -- --ignored`.
+//! The fuzzer's seed inputs in `fuzz/corpus/`. After a format change, regenerate them with `cargo
+//! test -p tidelog-storage write_seeds -- --ignored`.
 
 use crate::batch::samples::{Sample, compress_xerial};
 use crate::batch::{HEADER_BYTES, for_each_record, validate_produced};
@@ -20,7 +20,7 @@ pub fn corpus(target: &str) -> PathBuf {
         .join(target)
 }
 
-/// One record of each kind, in an order that makes sense.
+/// One record of each kind, in a valid order.
 fn records() -> Vec<Record> {
     let group = GroupId(1);
     let entry = |index| Record::Entry {
@@ -60,7 +60,7 @@ fn records() -> Vec<Record> {
     ]
 }
 
-/// Records alone, and a whole file of two batches.
+/// Bare records, and a whole file with two batches.
 fn journal_seeds() -> Seeds {
     let dir = scratch();
     let config = JournalConfig {
@@ -77,7 +77,7 @@ fn journal_seeds() -> Seeds {
     journal.close();
     let path = dir.path().join(format!("{:020}.journal", 1));
     let mut file = std::fs::read(path).expect("the file");
-    // The last record ends in a letter; zeros are what was never written.
+    // The last record ends in a non-zero byte, so trailing zeros are unwritten space.
     while file.last() == Some(&0) {
         file.pop();
     }
@@ -109,14 +109,14 @@ fn write_seeds() {
         ("journal_reader", journal_seeds()),
         ("record_batch", batch_seeds()),
     ] {
-        std::fs::create_dir_all(corpus(target)).expect("the folder");
+        std::fs::create_dir_all(corpus(target)).expect("the corpus directory");
         for (name, bytes) in seeds {
             std::fs::write(corpus(target).join(name), bytes).expect("written");
         }
     }
 }
 
-/// A seed that no longer reaches what it was made for is of no use.
+/// A seed in an outdated format no longer reaches the code that it was made for.
 #[test]
 fn seeds_are_of_the_present_formats() {
     for (name, _) in batch_seeds() {

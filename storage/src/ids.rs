@@ -1,6 +1,6 @@
 //! Identifiers and units of the storage layer.
 
-/// Id of a Raft group. A partition has one group, but they are different things in every format.
+/// Id of a Raft group. Each partition has one group, but every format keeps the two ids distinct.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GroupId(pub u64);
 

@@ -1,44 +1,45 @@
-//! What waits for the disk. When it is more than one batch, groups take turns: one that writes a
-//! lot delays the others by its share of a batch, and not by all that it has queued. And what a
-//! checkpoint says is not written before it as well.
+//! Submissions waiting for the disk. When they exceed one batch, groups are served round robin, so
+//! that a busy group delays the others only by its share of a batch and not by its whole queue.
+//! Records that a queued checkpoint supersedes are not written.
 
 use super::format::record_bytes;
 use super::{Completion, Record, Submission};
 use crate::ids::GroupId;
 use std::collections::{HashMap, VecDeque};
 
-/// Least bytes of a group's share of a batch, so that few rounds are needed to fill one.
+/// Minimum share of a batch per group, so that few rounds are needed to fill one.
 const SHARE_BYTES_MIN: usize = 16 * 1024;
 
-/// Submissions not yet written. Those of one group stay in their order.
+/// Submissions not yet written. Those of one group stay in order.
 #[derive(Default)]
 pub struct Backlog {
-    /// In the order of submission, not yet given to their groups.
+    /// In submission order, not yet distributed to the per-group queues.
     arrived: Vec<Submission>,
     bytes: usize,
     groups: HashMap<GroupId, Waiting>,
-    /// Groups with something waiting; the first is next.
+    /// Groups with queued submissions; the first is served next.
     turns: VecDeque<GroupId>,
     barriers: Vec<Barrier>,
     next_number: u64,
-    /// Bytes that need not be written any more, since they were last asked for.
+    /// Bytes superseded since the last call to `take_superseded`.
     superseded: usize,
 }
 
-/// What one group has waiting.
+/// One group's queue.
 #[derive(Default)]
 struct Waiting {
-    /// Each with its number among all submissions.
+    /// Each with its global sequence number.
     submissions: VecDeque<(u64, Submission)>,
-    /// Bytes it may write, as in deficit round robin: what is larger than a share saves up for it.
+    /// Bytes that the group may write, as in deficit round robin: credit accumulates for a
+    /// submission larger than one share.
     credit: usize,
 }
 
 impl Waiting {
-    /// Queues a checkpoint with the entries after `applied`, or a removal: all there is to know of
-    /// the group. Nothing that waits has to be written before it. New entries at the end of
-    /// what waits follow it instead, and it leaves them out; they would be written twice. The
-    /// rest is durable with the checkpoint. Returns the bytes that this saves.
+    /// Queues a checkpoint with the entries after `applied`, or a removal. Either holds the group's
+    /// full state, so nothing queued has to be written before it. New entries at the tail of the
+    /// queue follow the checkpoint and are removed from it, so that they are not written twice. The
+    /// rest of the queue is superseded. Returns the bytes saved.
     fn checkpoint(
         &mut self,
         number: u64,
@@ -55,7 +56,8 @@ impl Waiting {
         let after = self.submissions.split_off(at);
         let before = std::mem::replace(&mut self.submissions, after);
         let oldest = before.front().or(self.submissions.front());
-        // Barriers that wait for what was before still do.
+        // Inherit the oldest number, so that barriers waiting for superseded submissions keep
+        // waiting.
         let number = oldest.map_or(number, |(oldest, _)| *oldest);
         let mut saved: usize = before.iter().map(|(_, s)| s.bytes).sum();
         let following = self.submissions.front();
@@ -67,8 +69,8 @@ impl Waiting {
             checkpoint.bytes -= bytes;
             saved += bytes;
         }
-        // Completions keep their order: what was before is durable with the checkpoint, the
-        // checkpoint's turn comes last.
+        // Keep the order of completions: those of superseded submissions run with the checkpoint,
+        // and the checkpoint's own runs last.
         let own = checkpoint.done.take();
         checkpoint.done = all(before.into_iter().filter_map(|(_, s)| s.done));
         self.submissions.push_front((number, checkpoint));
@@ -79,7 +81,7 @@ impl Waiting {
     }
 }
 
-/// One completion that runs all of them.
+/// Combines completions into one.
 fn all(completions: impl Iterator<Item = Completion>) -> Option<Completion> {
     let completions: Vec<Completion> = completions.collect();
     if completions.is_empty() {
@@ -90,8 +92,8 @@ fn all(completions: impl Iterator<Item = Completion>) -> Option<Completion> {
     }))
 }
 
-/// A completion without records: it runs once everything with a lower number is durable, or only
-/// the checkpoints.
+/// A completion without records. It runs once all submissions with a lower number are durable, or
+/// only the checkpoints.
 struct Barrier {
     number: u64,
     of_checkpoints: bool,
@@ -108,8 +110,8 @@ impl Backlog {
         self.arrived.is_empty() && self.turns.is_empty()
     }
 
-    /// The next batch: everything when that is at most `bytes_max`, otherwise of each group its
-    /// share. A single larger submission is a batch by itself.
+    /// Takes the next batch: everything if it fits in `bytes_max`, otherwise each group's share. A
+    /// single larger submission forms its own batch.
     pub fn take(&mut self, bytes_max: usize) -> Vec<Submission> {
         if self.turns.is_empty() && self.bytes <= bytes_max {
             self.bytes = 0;
@@ -162,7 +164,7 @@ impl Backlog {
             }
             let applied = match record {
                 Record::Checkpoint { applied, .. } => Some(applied.map(|(index, _)| index)),
-                // Nothing that waits is newer than the end of the group.
+                // A removal supersedes everything queued for the group.
                 Record::Remove { .. } => Some(Some(u64::MAX)),
                 _ => None,
             };
@@ -176,17 +178,16 @@ impl Backlog {
         }
     }
 
-    /// Bytes that were submitted and are not written, as a checkpoint stands for them, since this
-    /// was last asked.
+    /// Returns the bytes that checkpoints have superseded since the last call.
     pub fn take_superseded(&mut self) -> usize {
         std::mem::take(&mut self.superseded)
     }
 
-    /// Takes back a batch that could not be written.
+    /// Requeues a batch that could not be written.
     pub fn put_back(&mut self, batch: Vec<Submission>) {
         self.bytes += batch.iter().map(|s| s.bytes).sum::<usize>();
         if self.turns.is_empty() && self.barriers.is_empty() {
-            // As if nothing of it had been looked at yet.
+            // Requeue it as if it had just arrived.
             self.arrived.splice(..0, batch);
             return;
         }
@@ -199,12 +200,13 @@ impl Backlog {
             if waiting.submissions.is_empty() {
                 self.turns.push_front(group);
             }
-            // Older than any barrier: those that need not wait for it do so, too.
+            // Number 0 is older than any barrier, so all barriers wait for it, even those that need
+            // not.
             waiting.submissions.push_front((0, submission));
         }
     }
 
-    /// Queues a barrier behind everything that is there.
+    /// Queues a barrier behind all current submissions.
     fn wait_for_all(&mut self, barrier: Submission) {
         let number = self.next_number;
         self.next_number += 1;
@@ -216,8 +218,8 @@ impl Backlog {
         }));
     }
 
-    /// The checkpoints that wait, as far as `bytes_max` have room for them. Nothing of their groups
-    /// has to be written before.
+    /// Takes the queued checkpoints that fit in `bytes_max`. They depend on no earlier record of
+    /// their groups.
     pub fn take_checkpoints(&mut self, bytes_max: usize) -> Vec<Submission> {
         self.give_to_groups();
         let mut batch = Vec::new();
@@ -239,7 +241,7 @@ impl Backlog {
         batch
     }
 
-    /// Completions of barriers that need not wait any more.
+    /// Takes the completions of the barriers that are satisfied.
     pub fn passed(&mut self) -> Vec<Completion> {
         if self.barriers.is_empty() {
             return Vec::new();

@@ -1,4 +1,4 @@
-//! Reads the bodies of entries that the journal has only references to.
+//! Reads the bodies of entries that the journal stores only as references.
 
 use super::EntryReference;
 use super::recovery::{JournalDamage, RecoveredGroup, References};
@@ -11,11 +11,12 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-/// Gives entries the bodies that they have in segments below `data_dir`. Returns the groups with
-/// such entries.
+/// Loads the bodies of referenced entries from segments under `data_dir`. Returns the groups that
+/// have such entries.
 ///
 /// # Errors
-/// Where one is not what was written: it was synced before the journal referred to it.
+/// Reports corruption if a body is missing or invalid, since it was synced before the journal
+/// referenced it.
 pub fn read(
     data_dir: &Path,
     groups: &mut BTreeMap<GroupId, RecoveredGroup>,
@@ -24,7 +25,7 @@ pub fn read(
     let mut elsewhere = BTreeSet::new();
     let mut open: Option<(PathBuf, File)> = None;
     for ((group, index), reference) in references {
-        // Truncated, or applied before a checkpoint, or of a group that is removed.
+        // The entry is truncated, covered by a checkpoint, or belongs to a removed group.
         let Some(entry) = groups.get_mut(&group).and_then(|g| {
             let place = g.place_of(index)?;
             g.entries.get_mut(place)
@@ -36,7 +37,7 @@ pub fn read(
             file: path.clone(),
             position: reference.position,
             reason: format!(
-                "entry {index} of group {} was written there: {reason}",
+                "cannot read entry {index} of group {} from this segment: {reason}",
                 group.0
             ),
         };
@@ -46,14 +47,14 @@ pub fn read(
         }
         if let Some((_, file)) = &open {
             let body = body(file, &reference).map_err(|e| damage(e.to_string()))?;
-            entry.body = body.ok_or_else(|| damage("its checksum is wrong".to_owned()))?;
+            entry.body = body.ok_or_else(|| damage("checksum mismatch".to_owned()))?;
             elsewhere.insert(group);
         }
     }
     Ok(elsewhere)
 }
 
-/// The batch as it came; `None` when it is damaged.
+/// The batch as it was received; `None` if it is corrupt.
 fn body(file: &File, reference: &EntryReference) -> io::Result<Option<Bytes>> {
     let length = file.metadata()?.len();
     let end = reference.position.checked_add(reference.body_bytes());

@@ -15,15 +15,15 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-/// Recycled files kept for reuse: what a checkpoint gives up.
+/// Maximum recycled files kept for reuse: as many as one checkpoint releases.
 const SPARES_MAX: usize = FILES_APART_MAX as usize;
 /// Size of the smallest file.
 const FILE_BYTES_MIN: u64 = 16 * BLOCK as u64;
 const ZEROS: usize = 256 * 1024;
-/// Pause between two writes of so many zeros, in times that one took: whoever waits for the journal
-/// waits for the same disk.
+/// The pause between two writes of zeros, as a multiple of one write's duration. Journal writes
+/// compete for the same disk.
 const ZEROS_APART: u32 = 4;
-/// Zeros that are written behind a small batch, for the next ones.
+/// Bytes of zeros written after a small batch, to initialize the blocks for the next ones.
 const AHEAD: u64 = 128 * 1024;
 
 /// The file being written.
@@ -32,28 +32,28 @@ pub struct ActiveFile {
     pub path: PathBuf,
     pub sequence: u64,
     pub key: u64,
-    /// Where the next batch goes.
+    /// Position of the next batch.
     pub position: u64,
     pub bytes: u64,
-    /// Up to where blocks were written once. Those sync in a third of the time of fresh ones, with
-    /// which the file system has to note each time that there is something.
+    /// End of the blocks that have been written at least once. They sync in a third of the time of
+    /// fresh blocks, which each need a file system metadata update.
     pub touched: u64,
     /// Every write is durable when it returns.
     pub synchronous: bool,
 }
 
 impl ActiveFile {
-    /// Bytes that can still be written.
+    /// Bytes remaining in the file.
     pub fn left(&self) -> u64 {
         self.bytes - self.position
     }
 
-    /// How many zeros are to be written behind a batch of so many bytes that comes next.
+    /// How many zeros to write after the next batch, which has `batch` bytes.
     pub fn ahead(&self, batch: u64) -> u64 {
         let end = self.position + batch;
-        // Where much is written at a time, the zeros would be dearer than what they save.
+        // For large batches the zeros would cost more than they save.
         match end > self.touched && batch <= AHEAD / 4 {
-            // Direct I/O takes whole blocks only, and a file may end within one.
+            // Direct I/O writes only whole blocks, and a file may end within one.
             true => AHEAD.min((self.bytes - end) / BLOCK as u64 * BLOCK as u64),
             false => 0,
         }
@@ -68,7 +68,7 @@ struct State {
     spares: Vec<PathBuf>,
     next_sequence: u64,
     next_spare: u64,
-    /// The disk had no space for a whole file at the start, and has not had it since.
+    /// The disk had no space for a full-size file at startup, and has had none since.
     is_short_of_space: bool,
 }
 
@@ -77,15 +77,15 @@ pub struct FileSet {
     dir: PathBuf,
     file_bytes: u64,
     direct_io: bool,
-    /// Held while a file is made: a writer in need waits for the one under way, because sequence
-    /// numbers must go up in the order in which the files are written.
+    /// Held while a file is created. A writer that needs a file waits for the one in progress,
+    /// because sequence numbers must increase in write order.
     making: Mutex<()>,
-    /// Never held while the disk is waited for: each batch asks for it, and each fetch.
+    /// Never held during disk I/O, because every batch and every fetch takes it.
     state: Mutex<State>,
 }
 
 impl FileSet {
-    /// Creates the first file. `needed` is the size of the records that the start itself writes.
+    /// Creates the first file. `needed` is the size of the records that startup itself writes.
     pub fn open(
         config: &JournalConfig,
         position: &Position,
@@ -113,8 +113,9 @@ impl FileSet {
         Ok((set, active))
     }
 
-    /// A broker must start on a full disk, because retention and deletions free space only while it
-    /// runs. The older files give back their unused ends, and the new one may be smaller than usual.
+    /// A broker must be able to start on a full disk, because retention and deletions free space
+    /// only while it runs. The unused tails of older files are truncated, and the new file may be
+    /// smaller than usual.
     fn create_first(&self, position: &Position, needed: u64) -> io::Result<ActiveFile> {
         match self.create(0) {
             Err(error) if Shortage::of(&error) == Some(Shortage::DiskSpace) => {}
@@ -136,7 +137,7 @@ impl FileSet {
         Ok(file)
     }
 
-    /// Whether the journal had to start with a small file, and has not had a whole one since.
+    /// Whether the journal had to start with a small file, and has not had a full-size one since.
     pub fn is_short_of_space(&self) -> bool {
         self.state.lock().is_short_of_space
     }
@@ -157,7 +158,7 @@ impl FileSet {
             let path = entry.map_err(|e| StorageError::io(&self.dir, e))?.path();
             match path.extension().and_then(|e| e.to_str()) {
                 Some("spare") => state.spares.push(path),
-                // A crash came while it was made.
+                // Left by a crash during file creation.
                 Some("new") => {
                     let _ = std::fs::remove_file(path);
                 }
@@ -174,13 +175,14 @@ impl FileSet {
         Ok(())
     }
 
-    /// Files that a checkpoint gives up.
+    /// Number of full files, which a checkpoint would release.
     fn full(&self) -> u64 {
         self.count().saturating_sub(1)
     }
 
-    /// Whether a checkpoint pays that should come `bytes_apart` after the last: never without a
-    /// file to give up, as when the last one has given up the file whose filling asked for this one.
+    /// Whether a checkpoint is worthwhile, given the target interval in bytes. Never without a file
+    /// to release, as when the previous checkpoint already released the file that triggered this
+    /// one.
     fn pays(&self, bytes_apart: u64) -> bool {
         let full = self.full();
         full > 0 && (full >= FILES_APART_MAX || full * self.file_bytes >= bytes_apart)
@@ -190,8 +192,8 @@ impl FileSet {
         self.state.lock().used.len() as u64
     }
 
-    /// The next file: the prepared one when it fits, otherwise one made now. `needed` is the bytes
-    /// of the batch that did not fit the last one.
+    /// The next file: the prepared one if it is large enough, otherwise a new one. `needed` is the
+    /// size of the batch that did not fit in the current file.
     pub fn next(&self, needed: u64) -> io::Result<ActiveFile> {
         let _making = self.making.lock();
         let prepared = self.state.lock().prepared.take();
@@ -199,7 +201,7 @@ impl FileSet {
             Some(file) if file.bytes - file.position >= needed => file,
             other => {
                 if let Some(small) = other {
-                    // It keeps its place in the sequence, empty.
+                    // The file stays in the sequence, empty.
                     self.state.lock().used.push((small.sequence, small.path));
                 }
                 self.create_or_small(needed)?
@@ -212,8 +214,9 @@ impl FileSet {
         Ok(next)
     }
 
-    /// After a start with a small file there may be no file to recycle, so small ones follow until a
-    /// whole one fits. Otherwise the writer waits: it must not take the last space from segments.
+    /// After starting with a small file there may be no file to recycle, so small files follow
+    /// until a full-size one fits. Otherwise the writer waits: it must not take the last space from
+    /// segments.
     fn create_or_small(&self, needed: u64) -> io::Result<ActiveFile> {
         match self.create(needed) {
             Err(error)
@@ -226,12 +229,12 @@ impl FileSet {
         }
     }
 
-    /// Whether there is a file to go on with.
+    /// Whether the next file is prepared.
     pub fn has_next(&self) -> bool {
         self.state.lock().prepared.is_some()
     }
 
-    /// Makes the next file ready before it is needed.
+    /// Creates the next file before it is needed.
     fn prepare(&self) -> io::Result<()> {
         let _making = self.making.lock();
         if self.state.lock().prepared.is_some() {
@@ -242,9 +245,9 @@ impl FileSet {
         Ok(())
     }
 
-    /// Writes to the file that is ready. False once the writer has taken it.
+    /// Writes zeros to the prepared file. Returns false once the writer has taken it.
     fn write_zeros(&self, zeros: &Aligned, at: u64) -> io::Result<bool> {
-        // It cannot be taken meanwhile.
+        // Keeps the writer from taking the file during the write.
         let _making = self.making.lock();
         let file = self
             .state
@@ -288,7 +291,7 @@ impl FileSet {
         let made = made.map(|file| ActiveFile { touched, ..file });
         if made.is_err() {
             let _ = std::fs::remove_file(&working);
-            // The number is taken back, so that sequences have no holes.
+            // Reuse the sequence number, so that there are no gaps.
             let mut state = self.state.lock();
             if state.next_sequence == sequence + 1 {
                 state.next_sequence = sequence;
@@ -325,12 +328,12 @@ impl FileSet {
         })
     }
 
-    /// Sequence of the file being written.
+    /// Sequence number of the active file.
     fn active(&self) -> u64 {
         self.state.lock().used.last().map_or(0, |(s, _)| *s)
     }
 
-    /// Gives up all files before `sequence`: keeps some for reuse, removes the rest.
+    /// Releases all files before `sequence`: keeps some as spares and deletes the rest.
     fn recycle(&self, sequence: u64) -> io::Result<()> {
         let old = {
             let mut state = self.state.lock();
@@ -356,7 +359,8 @@ impl FileSet {
     }
 }
 
-/// Opens for direct, synchronous writing; where direct I/O is refused, for buffered writing.
+/// Opens a file for direct, synchronous writes, or for buffered writes if direct I/O is
+/// unsupported.
 fn open_for_writing(path: &Path, direct_io: bool) -> io::Result<(File, bool)> {
     let open = |flags: OFlags| {
         OpenOptions::new()
@@ -376,7 +380,7 @@ fn open_for_writing(path: &Path, direct_io: bool) -> io::Result<(File, bool)> {
     Ok((open(OFlags::empty())?, false))
 }
 
-/// Reserves `bytes` by writing zeros, where the file system has no `fallocate`.
+/// Reserves `bytes` by writing zeros, if the file system does not support `fallocate`.
 fn fill_if_unsupported(allocated: Result<(), Errno>, file: &File, bytes: u64) -> io::Result<()> {
     if !matches!(allocated, Err(Errno::OPNOTSUPP | Errno::NOSYS)) {
         return Ok(allocated?);
@@ -390,7 +394,7 @@ fn fill_if_unsupported(allocated: Result<(), Errno>, file: &File, bytes: u64) ->
     Ok(())
 }
 
-/// Nobody who writes records may guess it.
+/// The key must be unguessable to any client that writes records.
 fn random_key() -> io::Result<u64> {
     let mut key = [0; 8];
     File::open("/dev/urandom")?.read_exact(&mut key)?;
@@ -401,7 +405,7 @@ pub fn sync_dir(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
-/// Bytes that begin on a block boundary, as direct I/O asks for.
+/// A buffer aligned to a block boundary, as direct I/O requires.
 #[derive(Default)]
 pub struct Aligned {
     bytes: Vec<u8>,
@@ -409,7 +413,7 @@ pub struct Aligned {
 }
 
 impl Aligned {
-    /// Empties the buffer and makes room for `len` bytes behind an aligned start.
+    /// Empties the buffer and reserves `len` bytes after an aligned start.
     pub fn reset(&mut self, len: usize) -> &mut Vec<u8> {
         self.bytes.clear();
         self.bytes.reserve(len + BLOCK);
@@ -422,7 +426,7 @@ impl Aligned {
         &self.bytes[self.start..]
     }
 
-    /// Gives memory beyond `len` back.
+    /// Frees the buffer if its capacity exceeds `len`.
     pub fn shrink(&mut self, len: usize) {
         if self.bytes.capacity() > len {
             self.bytes = Vec::new();
@@ -437,7 +441,7 @@ impl Aligned {
     }
 }
 
-/// The checkpoint thread: prepares files ahead, checkpoints when enough are full.
+/// The checkpoint thread: prepares files in advance, and checkpoints when enough are full.
 pub fn keep(journal: &Journal, checkpointer: &dyn Checkpointer) {
     let shared = &journal.shared;
     loop {
@@ -457,28 +461,28 @@ pub fn keep(journal: &Journal, checkpointer: &dyn Checkpointer) {
     }
 }
 
-/// Makes a file ready, and checkpoints and gives up the files before, as far as it is asked for and
-/// pays. False once the journal is closed.
+/// Handles one round of requests: prepares a file and, if worthwhile, checkpoints and recycles the
+/// older files. Returns false once the journal is closed.
 pub fn look_after(journal: &Journal, checkpointer: &dyn Checkpointer, asked: &Rolled) -> bool {
     let shared = &journal.shared;
-    // What is queued is not applied yet, and part of it, some of which is written already, goes
-    // into the checkpoints.
+    // Queued entries are not applied yet, so a checkpoint would include some of them, and rewrite
+    // those already written.
     let bytes_apart = checkpointer.bytes_apart().max(4 * journal.queued_bytes());
     let frees_space = shared.files.is_short_of_space() && shared.files.full() > 0;
     let mut due = asked.due && (frees_space || shared.files.pays(bytes_apart));
     if asked.prepare
         && let Err(error) = prepare_next(journal)
     {
-        // The writer makes the file itself when it comes to that, and waits for room.
+        // The writer creates the file itself when it needs one, and waits for disk space.
         tracing::warn!("cannot prepare a journal file: {error}");
-        // Now the file being written has room for a checkpoint; when it is full, and there is no
-        // other, none would end.
+        // Checkpoint now, while the active file has space. Once it is full and there is no other,
+        // no checkpoint could complete.
         due |= shared.files.full() > 0;
     }
     if due {
         let active = shared.files.active();
         let complete = checkpointer.checkpoint(journal);
-        // When the journal was closed meanwhile, checkpoints may be missing: keep everything.
+        // If the journal was closed in the meantime, checkpoints may be missing, so keep all files.
         if !journal.checkpoint_barrier() {
             return false;
         }
@@ -507,7 +511,7 @@ fn prepare_next(journal: &Journal) -> io::Result<()> {
             return Ok(());
         }
         at += ZEROS as u64;
-        // Without threads nobody else writes meanwhile.
+        // Without threads there are no concurrent writes to yield to.
         if journal.turns.is_none() {
             std::thread::sleep(began.elapsed() * ZEROS_APART);
         }
@@ -545,10 +549,18 @@ mod tests {
             synchronous: false,
         };
         assert_eq!(at(4096, 4096).ahead(4096), AHEAD);
-        assert_eq!(at(4096, 8192).ahead(4096), 0, "there are some");
-        assert_eq!(at(4096, 4096).ahead(AHEAD), 0, "it is large");
+        assert_eq!(
+            at(4096, 8192).ahead(4096),
+            0,
+            "the blocks are already initialized"
+        );
+        assert_eq!(at(4096, 4096).ahead(AHEAD), 0, "the batch is large");
         let last = 10 * AHEAD - 8192;
-        assert_eq!(at(last, last).ahead(4096), 4096, "up to the end");
+        assert_eq!(
+            at(last, last).ahead(4096),
+            4096,
+            "limited by the end of the file"
+        );
         assert_eq!(at(last, last).ahead(8192), 0);
     }
 }

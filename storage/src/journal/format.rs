@@ -1,9 +1,9 @@
-//! Bytes of the journal: file header, batch header, records.
+//! The journal's on-disk format: file header, batch header and records.
 //!
-//! A file is a 4 KiB header block and then batches, each beginning on a 4 KiB boundary. One batch
-//! is one sync. Each batch carries its file's key, a random number drawn whenever a file is begun,
-//! so the bytes a recycled file still holds are never taken for its own, whatever clients made them
-//! look like. Batch numbers go on over all files, so a batch that is gone leaves a gap.
+//! A file is a 4 KiB header block followed by batches, each starting on a 4 KiB boundary. One batch
+//! is one sync. Each batch carries its file's key, a random number chosen whenever a file is
+//! started, so stale bytes in a recycled file are never mistaken for current ones, whatever clients
+//! put in them. Batch numbers continue across files, so a missing batch leaves a gap.
 
 use super::{EntryRecord, EntryReference, Record};
 use crate::batch::UNCHECKED_BYTES;
@@ -15,10 +15,10 @@ pub const BATCH_HEADER: usize = 40;
 /// Bytes of the first block that are in use.
 pub const FILE_HEADER: usize = 28;
 const FILE_MAGIC: [u8; 8] = *b"TIDEJRN1";
-/// Bytes of the magic that every version has.
+/// Length of the magic prefix that all versions share.
 const FAMILY: usize = 7;
 const BATCH_MAGIC: u32 = 0x5444_4C42;
-/// Larger lengths are damage: no record batch can be this long.
+/// A larger length means corruption: no record batch can be this long.
 const PAYLOAD_MAX: u64 = 1 << 31;
 
 const TAG_ENTRY: u8 = 1;
@@ -54,7 +54,7 @@ impl FileHead {
         block
     }
 
-    /// The version of a whole header that is of another one than this build writes.
+    /// The version of an intact header, if it differs from the one that this build writes.
     pub fn other_version(block: &[u8]) -> Option<char> {
         let block = block.get(..FILE_HEADER)?;
         let crc = u32::from_le_bytes(block[24..].try_into().ok()?);
@@ -118,9 +118,9 @@ impl BatchHead {
 }
 
 impl BatchHead {
-    /// Whether `bytes` were written as the head of a batch of the file with `key`, newer than
-    /// `last`, even if some bits have changed since: with the checksum broken, the magic and
-    /// the key, 96 bits, still agree but for one damaged byte.
+    /// Whether `bytes` were written as a batch header of the file with `key`, newer than `last`,
+    /// even if they have been corrupted since. If the checksum fails, the magic and key (96 bits)
+    /// must still match in all but one byte.
     pub fn was_meant(bytes: &[u8], key: u64, last: u64) -> bool {
         if let Some(head) = BatchHead::parse(bytes) {
             return head.key == key && head.batch > last;
@@ -137,7 +137,7 @@ impl BatchHead {
     }
 }
 
-/// Bytes a record takes.
+/// Encoded size of a record.
 pub fn record_bytes(record: &Record) -> usize {
     9 + match record {
         Record::Entry { entry, .. } => 21 + entry.body.len(),
@@ -152,7 +152,7 @@ pub fn record_bytes(record: &Record) -> usize {
     }
 }
 
-/// Appends a record's bytes.
+/// Appends an encoded record to `out`.
 pub fn write_record(record: &Record, out: &mut Vec<u8>) {
     let head = |tag: u8, group: &GroupId, out: &mut Vec<u8>| {
         out.push(tag);
@@ -217,7 +217,7 @@ fn put_bytes(bytes: &[u8], out: &mut Vec<u8>) {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unreadable {
     Malformed,
-    /// The kind of a record that this build does not know. The checksum is right: a newer build
+    /// A record kind that this build does not support. The checksum is valid, so a newer build
     /// wrote it.
     Unknown(u8),
 }

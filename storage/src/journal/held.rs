@@ -1,11 +1,12 @@
-//! Submissions that refer to segments, until these are synced.
+//! Holds submissions that reference segments until those segments are synced.
 //!
-//! Other threads do that, a part of a segment at a time each, so that the journal's own thread never
-//! waits for a large write. What a group submits meanwhile waits behind, as the order of a group's
-//! records is the order of its changes. What gathers during one sync shares the next one.
+//! Separate threads sync the segments, one range at a time each, so that the journal's writer never
+//! waits for a large write. A group's later submissions queue behind, because its records must stay
+//! in order. Submissions that accumulate during one sync share the next.
 //!
-//! Whoever writes to a disk waits for what it has been given before. So it gets little at a time, and
-//! the rest stays in memory: the journal's writes find their way between, however much there is.
+//! A disk write waits for the writes issued before it. Only a little data is therefore flushed at a
+//! time while the rest stays in memory, so that journal writes can interleave however large the
+//! backlog is.
 
 use super::{Elsewhere, Record, Shared, Submission};
 use crate::ids::GroupId;
@@ -17,70 +18,71 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-/// Syncs under way at a time. Those share the flushes of the disk's cache: where each has little to
-/// write, it takes many to keep the disk busy.
+/// Maximum concurrent syncs. They share disk cache flushes, and when each has little to write, many
+/// are needed to keep the disk busy.
 const THREADS_MAX: usize = 32;
-/// Beyond so many, half of the waiting groups have one: more gathers for the others meanwhile.
+/// Beyond this many syncs, only half of the waiting groups have one in flight, so that more data
+/// accumulates for the others.
 const SYNCS_OF_FEW: usize = 4;
-/// Bytes that they have given the disk, apart from a single larger batch. More of them write no more,
-/// and let the journal's own writes wait longer.
+/// Maximum bytes being synced, except for a single larger batch. More would not increase
+/// throughput, and would delay the journal's own writes.
 const UNDER_WAY_MAX: u64 = 4 * 1024 * 1024;
-/// What one of them takes, so that there is room for another.
+/// Maximum bytes per sync, which leaves capacity for a second one.
 const PART: u64 = UNDER_WAY_MAX / 2;
-/// Groups that should wait here at most. Each keeps a file open, which cannot be closed for others.
+/// Soft limit on the groups waiting here. Each keeps a file open that cannot be closed to free
+/// descriptors.
 static GROUPS_MAX: LazyLock<u64> = LazyLock::new(|| {
     getrlimit(Resource::Nofile)
         .current
         .map_or(u64::MAX, |files| files / 4)
 });
-/// A thread that has had nothing to do for so long ends.
+/// A thread exits after being idle for this long.
 const IDLE: Duration = Duration::from_secs(10);
 
 struct Waiting {
     submission: Submission,
-    /// To be synced before.
+    /// The file to sync first.
     elsewhere: Option<Arc<dyn Elsewhere>>,
 }
 
 #[derive(Default)]
 struct State {
-    /// What each group has waiting, in its order. The first of them refers to something that is
-    /// not synced.
+    /// Each group's submissions, in order. The first references data that is not synced yet.
     lines: HashMap<GroupId, VecDeque<Waiting>>,
-    /// Groups that no thread is about.
+    /// Groups that no thread is syncing.
     due: VecDeque<GroupId>,
-    /// Parts that are being synced, and their bytes.
+    /// Number of syncs in flight, and their bytes.
     syncs: usize,
     under_way: u64,
     threads: usize,
-    /// Threads that wait for something to do, or for room.
+    /// Threads waiting for work or for capacity.
     idle: usize,
     closed: bool,
 }
 
-/// Everything that waits for segments.
+/// All submissions that wait for segment syncs.
 #[derive(Default)]
 pub struct Held {
     state: Mutex<State>,
-    /// Groups in `state.lines`, to be read without the lock.
+    /// Number of groups in `state.queues`, readable without the lock.
     groups: AtomicUsize,
-    /// Of what waits, with what it refers to.
+    /// Bytes of the waiting submissions, including the batches that they reference.
     bytes: AtomicU64,
     filled: Condvar,
     emptied: Condvar,
 }
 
-/// What is synced at a time.
+/// The range covered by one sync.
 struct Part {
     group: GroupId,
-    /// Submissions that wait for it.
+    /// Number of submissions that wait for it.
     count: usize,
     file: Arc<dyn Elsewhere>,
     range: Range<u64>,
 }
 
 impl Part {
-    /// The first of what a group has waiting, as far as it is in one file.
+    /// Covers the front of a group's queue, as far as it references one file.
     fn of(group: GroupId, line: &VecDeque<Waiting>) -> Option<Part> {
         let first = line.front()?;
         let mut part = Part {
@@ -90,7 +92,8 @@ impl Part {
             range: first.submission.referred(),
         };
         for waiting in line {
-            // Others may refer to files, too, but to what was synced before.
+            // Submissions without a file may hold references too, but only to data that is already
+            // synced.
             if let Some(file) = &waiting.elsewhere {
                 let next = waiting.submission.referred();
                 let joined = part.range.start.min(next.start)..part.range.end.max(next.end);
@@ -111,7 +114,7 @@ impl Part {
 }
 
 impl State {
-    /// What a thread is to sync next, if there is room for it.
+    /// The next range to sync, if the limits allow it.
     fn upcoming(&self) -> Option<Part> {
         if self.syncs >= SYNCS_OF_FEW.max(self.lines.len() / 2) {
             return None;
@@ -121,7 +124,7 @@ impl State {
         (self.under_way == 0 || self.under_way + part.bytes() <= UNDER_WAY_MAX).then_some(part)
     }
 
-    /// Takes it.
+    /// Takes the next range to sync.
     fn next(&mut self) -> Option<Part> {
         let part = self.upcoming()?;
         self.due.pop_front();
@@ -139,7 +142,7 @@ impl Waiting {
 }
 
 impl Held {
-    /// Bytes that wait here, those in segments included.
+    /// Bytes waiting here, including those in segments.
     pub fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Relaxed)
     }
@@ -148,9 +151,10 @@ impl Held {
         self.groups.load(Ordering::Relaxed) as u64 >= *GROUPS_MAX
     }
 
-    /// Queues `submission` behind what its group has waiting; gives it back where there is nothing.
+    /// Queues `submission` behind its group's waiting submissions, or returns it if there are none.
     pub fn follow(&self, submission: Submission) -> Option<Submission> {
-        // Submissions of a group are ordered by its own lock, so that it sees what it has here.
+        // A group's own lock orders its submissions, so it always sees those that it has queued
+        // here.
         if self.groups.load(Ordering::Acquire) == 0 {
             return Some(submission);
         }
@@ -165,7 +169,7 @@ impl Held {
         }
     }
 
-    /// Queues a barrier behind what each group has waiting; returns how many.
+    /// Queues a barrier behind each group's submissions, and returns the number of barriers.
     pub fn follow_all(&self, barrier: &dyn Fn() -> Submission) -> usize {
         let mut state = self.state.lock();
         for line in state.lines.values_mut() {
@@ -188,7 +192,7 @@ impl Held {
         line.push_back(waiting);
     }
 
-    /// Waits until nothing waits any more, and ends the threads. Nothing is held from then on.
+    /// Waits until all queues are empty, and stops the threads. Later submissions are dropped.
     pub fn close(&self) {
         let mut state = self.state.lock();
         while !state.lines.is_empty() {
@@ -202,7 +206,7 @@ impl Held {
     }
 }
 
-/// Queues `submission` for the journal once `elsewhere` is synced.
+/// Queues `submission`, and passes it to the journal once `referenced_file` is synced.
 pub fn hold(shared: &Arc<Shared>, submission: Submission, elsewhere: Arc<dyn Elsewhere>) {
     let held = &shared.held;
     let mut state = held.state.lock();
@@ -223,7 +227,7 @@ pub fn hold(shared: &Arc<Shared>, submission: Submission, elsewhere: Arc<dyn Els
     call_thread(shared, state);
 }
 
-/// Has a thread come for the part that is next, if there is room for it. That one calls another.
+/// Wakes or starts a thread for the next range, if the limits allow it. That thread wakes the next.
 fn call_thread(shared: &Arc<Shared>, mut state: MutexGuard<'_, State>) {
     if state.upcoming().is_none() {
         return;
@@ -238,7 +242,7 @@ fn call_thread(shared: &Arc<Shared>, mut state: MutexGuard<'_, State>) {
         if let Err(error) = thread.spawn(move || work(&its)) {
             let mut state = shared.held.state.lock();
             state.threads -= 1;
-            // Fewer will do.
+            // Fewer threads are enough, as long as there is one.
             if state.threads == 0 {
                 tracing::error!("cannot start a thread that syncs segments: {error}");
                 std::process::abort();
@@ -271,8 +275,8 @@ fn work(shared: &Arc<Shared>) {
     }
 }
 
-/// Gives the journal the first `count` that a group has waiting, and what follows them and refers
-/// to nothing.
+/// Passes a group's first `count` submissions to the journal, along with following ones that need
+/// no sync.
 fn release(shared: &Shared, state: &mut State, group: GroupId, count: usize) {
     let Some(line) = state.lines.get_mut(&group) else {
         return;
@@ -292,7 +296,7 @@ fn release(shared: &Shared, state: &mut State, group: GroupId, count: usize) {
         return;
     }
     state.lines.remove(&group);
-    // After the last of them is queued: what comes now may go there directly.
+    // Only after the last submission is queued may new ones bypass this queue.
     let groups = state.lines.len();
     shared.held.groups.store(groups, Ordering::Release);
     if groups == 0 {
@@ -300,10 +304,11 @@ fn release(shared: &Shared, state: &mut State, group: GroupId, count: usize) {
     }
 }
 
-/// What cannot be synced must not be relied on, nor tried again.
+/// Aborts the process on failure: the data cannot be trusted after a failed sync, and retrying is
+/// unsafe.
 pub fn sync(file: &dyn Elsewhere, range: Range<u64>) {
     if let Err(error) = file.sync(range) {
-        tracing::error!("cannot sync what the journal refers to: {error}; stopping");
+        tracing::error!("cannot sync a segment that the journal references: {error}; stopping");
         std::process::abort();
     }
 }

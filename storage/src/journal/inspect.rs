@@ -1,5 +1,4 @@
-//! Looks at the journal's files without changing them: for people and tools, beside a broker or
-//! after it has stopped.
+//! Read-only access to the journal's files for tools, whether or not a broker is running.
 
 use super::Record;
 use super::format::{BATCH_HEADER, BLOCK, FileHead, RecordReader, Unreadable, blocks};
@@ -9,12 +8,12 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// One batch of a journal file: what one sync made durable.
+/// One batch of a journal file: the records made durable by one sync.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JournalBatch {
-    /// Where in the file it begins.
+    /// Byte position in the file.
     pub position: u64,
-    /// Its number; they go up by one, and by a million at a start.
+    /// The batch number. Numbers increase by one, and by a million at each startup.
     pub number: u64,
     /// Bytes of its records.
     pub payload_bytes: u64,
@@ -32,19 +31,19 @@ pub struct JournalFile {
     pub batches: Vec<JournalBatch>,
 }
 
-/// What a start would find.
+/// The state that recovery would find.
 #[derive(Debug)]
 pub struct JournalState {
     pub recovered: Recovered,
-    /// Batches at the end that were not finished, hence not acknowledged: a start cuts them.
+    /// Incomplete batches at the end. They were never acknowledged, and recovery truncates them.
     pub unfinished: Vec<JournalDamage>,
     pub files: usize,
-    /// Segments with records that the journal refers to, by their path from the data folder: where
-    /// the first of these begins. From there on a start writes the segment anew.
+    /// The position of the first referenced batch in each segment, keyed by its path relative to
+    /// the data directory. Recovery rewrites the segment from there.
     pub referred: BTreeMap<Arc<str>, u64>,
 }
 
-/// The journal files of a folder, oldest first.
+/// The journal files in a directory, oldest first.
 ///
 /// # Errors
 /// [`StorageError::Io`].
@@ -53,18 +52,18 @@ pub fn files(dir: &Path) -> Result<Vec<PathBuf>, StorageError> {
     Ok(files.into_iter().map(|(_, path)| path).collect())
 }
 
-/// Reads the whole journal as a start does, with what it refers to, and changes nothing. Beside a
-/// running broker what it refers to may be gone.
+/// Reads the whole journal and the batches that it references, as recovery does, but changes
+/// nothing. If a broker is running, referenced data may be gone.
 ///
 /// # Errors
-/// [`StorageError::Io`]; damage is no error but part of the answer.
+/// [`StorageError::Io`]. Corruption is reported in the result, not as an error.
 pub fn state(dir: &Path) -> Result<JournalState, StorageError> {
     let mut replayed = recovery::replay(dir)?;
     let mut referred = BTreeMap::new();
     for ((group, index), reference) in &replayed.references {
         let group = replayed.recovered.groups.get(group);
         if group.and_then(|group| group.place_of(*index)).is_none() {
-            // A checkpoint stands for it: what is there now is as it has to be.
+            // A checkpoint covers this entry, so recovery leaves its segment data alone.
             continue;
         }
         let first = referred.entry(reference.segment.clone());
@@ -80,13 +79,13 @@ pub fn state(dir: &Path) -> Result<JournalState, StorageError> {
     })
 }
 
-/// Reads one file up to the first place that is no batch of its own. Takes about twice
-/// the file's size in memory.
+/// Reads one file up to the first position that is not one of its batches. Uses about twice the
+/// file's size in memory.
 ///
 /// # Errors
-/// [`StorageError::Io`]; [`StorageError::Newer`] when another version wrote it;
-/// [`StorageError::Corrupt`] when the file has no readable head or a valid batch holds a record
-/// that makes no sense.
+/// [`StorageError::Io`]; [`StorageError::Newer`] if another version wrote the file;
+/// [`StorageError::Corrupt`] if it has no readable header or a valid batch holds a malformed
+/// record.
 pub fn read_file(path: &Path) -> Result<JournalFile, StorageError> {
     let bytes = std::fs::read(path).map_err(|e| StorageError::io(path, e))?;
     if let Some(version) = FileHead::other_version(&bytes) {
@@ -96,7 +95,7 @@ pub fn read_file(path: &Path) -> Result<JournalFile, StorageError> {
         ));
     }
     let head = FileHead::parse(&bytes)
-        .ok_or_else(|| StorageError::corrupt(path, "no head of a journal file"))?;
+        .ok_or_else(|| StorageError::corrupt(path, "no valid journal file header"))?;
     let mut batches = Vec::new();
     let (mut at, mut last) = (BLOCK, 0);
     while let Some((batch, payload)) = valid_batch(&bytes, at, Some(head.key), last) {
@@ -109,9 +108,10 @@ pub fn read_file(path: &Path) -> Result<JournalFile, StorageError> {
                     Unreadable::Unknown(kind) => {
                         StorageError::newer(path, format!("record kind {kind}"))
                     }
-                    Unreadable::Malformed => {
-                        StorageError::corrupt(path, format!("a record in the batch at byte {at}"))
-                    }
+                    Unreadable::Malformed => StorageError::corrupt(
+                        path,
+                        format!("malformed record in the batch at byte {at}"),
+                    ),
                 })?;
             records.push(record);
         }

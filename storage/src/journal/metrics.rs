@@ -6,7 +6,7 @@ use std::time::Duration;
 /// Upper bounds of the sync latency buckets, in microseconds; one more bucket holds the rest.
 pub const SYNC_BUCKETS_US: [u64; 9] = [100, 250, 500, 1_000, 2_500, 5_000, 10_000, 50_000, 250_000];
 
-/// A reading of the counters.
+/// A snapshot of the counters.
 #[derive(Debug, Clone, Default)]
 pub struct JournalMetrics {
     pub syncs: u64,
@@ -15,11 +15,12 @@ pub struct JournalMetrics {
     pub bytes: u64,
     /// Bytes of records that were written to segments only.
     pub referred_bytes: u64,
-    /// Syncs by latency: not more than each of [`JournalMetrics::bucket_bounds_us`], then the rest.
+    /// Sync counts by latency: one bucket for each of [`JournalMetrics::bucket_bounds_us`], then
+    /// the rest.
     pub sync_buckets: [u64; SYNC_BUCKETS_US.len() + 1],
     /// Sum of all sync latencies.
     pub sync_total_us: u64,
-    /// Bytes that are not durable yet, those for segments included.
+    /// Bytes that are not durable yet, including those in segments.
     pub queued_bytes: u64,
     pub files: u64,
 }

@@ -1,14 +1,15 @@
-//! The broker's journal: one append-only sequence of files for all Raft groups.
+//! The broker's journal: one write-ahead log, a sequence of append-only files, shared by all Raft
+//! groups.
 //!
-//! A dedicated thread takes everything that was submitted while the last sync ran, writes it as one
-//! batch, syncs once and runs the completions. So the cost of durability does not depend on
-//! the number of partitions. When the disk is slower than those who write, groups take turns
-//! (`backlog`). When a file is full, or a few where there are many groups, a checkpoint makes every
-//! group's applied state durable elsewhere, and the older files are recycled.
+//! A dedicated thread takes everything submitted during the previous sync, writes it as one batch,
+//! syncs once and runs the completions. The cost of durability therefore does not depend on the
+//! number of partitions. When the disk cannot keep up, groups are served round robin (`backlog`).
+//! After one full file, or a few if there are many groups, a checkpoint makes every group's applied
+//! state durable outside the journal, and the older files are recycled.
 //!
-//! `format` is the bytes, `recovery` reads them back, `files` creates and recycles files, `writer`
-//! is the thread, `backlog` what it has yet to write, `turns` a journal without threads for the
-//! simulation.
+//! `format` defines the bytes and `recovery` reads them back. `files` creates and recycles files,
+//! `writer` is the writer thread and `backlog` its queue. `stepped` runs the journal without
+//! threads for the simulation.
 
 mod backlog;
 mod bodies;
@@ -39,23 +40,23 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use writer::Writer;
 
-/// Most files a start should have to read.
+/// Maximum files that a startup should have to replay.
 const FILES_TO_REPLAY: u64 = 2;
-/// Most full files between two checkpoints.
+/// Maximum full files between two checkpoints.
 const FILES_APART_MAX: u64 = 4;
-/// So much is worth a write, though nobody waits for it.
+/// Deferred submissions are written once they reach this size, even if nothing waits for them.
 const WAITING_BYTES_MAX: u64 = 64 * 1024;
 
-/// How the journal is kept.
+/// Journal settings.
 #[derive(Debug, Clone)]
 pub struct JournalConfig {
-    /// Folder of the journal's files.
+    /// Directory of the journal's files.
     pub dir: PathBuf,
     /// Size of one file.
     pub file_bytes: u64,
-    /// Write around the page cache where the file system allows it.
+    /// Bypass the page cache if the file system supports it.
     pub direct_io: bool,
-    /// Most record bytes one sync covers, apart from a single larger record.
+    /// Maximum record bytes per sync, except for a single larger record.
     pub max_batch_bytes: usize,
 }
 
@@ -70,7 +71,7 @@ impl Default for JournalConfig {
     }
 }
 
-/// One Raft log entry. `kind` and `body` mean nothing to the journal.
+/// One Raft log entry. `kind` and `body` are opaque to the journal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EntryRecord {
     pub index: u64,
@@ -79,19 +80,19 @@ pub struct EntryRecord {
     pub body: Bytes,
 }
 
-/// One Raft log entry whose body, a record batch, lies in a segment.
+/// One Raft log entry whose body, a record batch, is stored in a segment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EntryReference {
     pub index: u64,
     pub term: u64,
     pub kind: u8,
-    /// Path of the segment's file, from the folder that holds the journal's
-    /// ([`Journal::data_dir`]).
+    /// Path of the segment file, relative to the data directory ([`Journal::data_dir`]).
     pub segment: Arc<str>,
-    /// Where in the file the batch begins.
+    /// Byte position of the batch in the file.
     pub position: u64,
-    /// How the batch began when it came. There, it has the offset and the leader epoch that it
-    /// will get; these are not covered by its checksum, which is part of this.
+    /// The first bytes of the batch as it was received, up to and including its checksum. The copy
+    /// in the segment has its predicted offset and leader epoch there, which the checksum does not
+    /// cover.
     pub head: [u8; UNCHECKED_BYTES],
 }
 
@@ -103,14 +104,14 @@ impl EntryReference {
     }
 }
 
-/// One change of one group.
+/// One change to one Raft group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Record {
     Entry {
         group: GroupId,
         entry: EntryRecord,
     },
-    /// As [`Record::Entry`].
+    /// Like [`Record::Entry`], with the body in a segment.
     Reference {
         group: GroupId,
         entry: EntryReference,
@@ -119,20 +120,20 @@ pub enum Record {
         group: GroupId,
         vote: Bytes,
     },
-    /// Entries with a greater index are gone; `None`: all are.
+    /// Removes the entries after index `after`, or all of them with `None`.
     Truncate {
         group: GroupId,
         after: Option<u64>,
     },
-    /// The group's whole state. Replay forgets its earlier records; the entries after `applied`
-    /// follow in the same submission. `applied` is `(index, term)`.
+    /// The group's full state. Replay discards the group's earlier records; the entries after
+    /// `applied` follow in the same submission. `applied` is `(index, term)`.
     Checkpoint {
         group: GroupId,
         vote: Option<Bytes>,
         applied: Option<(u64, u64)>,
         state: Bytes,
     },
-    /// A hint how far the group had committed.
+    /// A hint of the group's commit index.
     Committed {
         group: GroupId,
         index: u64,
@@ -157,7 +158,7 @@ impl Record {
         }
     }
 
-    /// Index of the entry that it is.
+    /// The entry's index, if this record is an entry.
     fn entry_index(&self) -> Option<u64> {
         match self {
             Record::Entry { entry, .. } => Some(entry.index),
@@ -166,7 +167,7 @@ impl Record {
         }
     }
 
-    /// Where the batch is that it refers to.
+    /// The byte range of the referenced batch in its segment.
     fn referred(&self) -> Option<Range<u64>> {
         match self {
             Record::Reference { entry, .. } => {
@@ -176,21 +177,21 @@ impl Record {
         }
     }
 
-    /// Bytes elsewhere that a start has to read for it.
+    /// Segment bytes that recovery must read for this record.
     fn referred_bytes(&self) -> u64 {
         self.referred().map_or(0, |range| range.end - range.start)
     }
 }
 
-/// A file that records refer to.
+/// A file that journal records reference.
 pub trait Elsewhere: Send + Sync {
-    /// The same for the same file.
+    /// An id that is equal for handles to the same file.
     fn id(&self) -> usize;
 
-    /// Makes durable what was written to `range` of it before the call, and its name.
+    /// Makes earlier writes to `range`, and the file's directory entry, durable.
     ///
     /// # Errors
-    /// When that is not certain: the process ends then.
+    /// Fails if durability is uncertain. The journal then aborts the process.
     fn sync(&self, range: Range<u64>) -> Result<(), StorageError>;
 }
 
@@ -199,13 +200,13 @@ pub type Completion = Box<dyn FnOnce() + Send>;
 
 /// Makes every group's applied state durable and journals it.
 pub trait Checkpointer: Send + Sync {
-    /// Submits, group by group, a [`Record::Checkpoint`] followed by the entries not yet applied;
-    /// one submission a group, made under the lock its other submissions are made under. False when
-    /// a group was left out: its older records are still needed.
+    /// Submits, for each group, a [`Record::Checkpoint`] followed by its unapplied entries. That
+    /// must be one submission per group, made under the same lock as the group's other submissions.
+    /// Returns false if a group was skipped, so that its older records are still needed.
     fn checkpoint(&self, journal: &Journal) -> bool;
 
-    /// How many bytes should be written between two checkpoints, so that what one costs is little
-    /// beside what they cost. The journal checkpoints after one to four full files.
+    /// Target bytes between two checkpoints, so that a checkpoint costs little compared with those
+    /// writes. The journal checkpoints after one to four full files.
     fn bytes_apart(&self) -> u64;
 }
 
@@ -213,9 +214,9 @@ struct Submission {
     records: Vec<Record>,
     bytes: usize,
     done: Option<Completion>,
-    /// Without records: `done` waits for the checkpoints and removals before it only.
+    /// For a barrier without records: `done` waits only for earlier checkpoints and removals.
     of_checkpoints: bool,
-    /// It is written with whatever comes next.
+    /// The submission triggers no write of its own, and is written with the next one.
     can_wait: bool,
 }
 
@@ -230,15 +231,15 @@ impl Submission {
         }
     }
 
-    /// Where in a segment the batches are that its records refer to.
+    /// The segment range that covers all batches referenced by the records.
     fn referred(&self) -> Range<u64> {
         let all = self.records.iter().filter_map(Record::referred);
         let all = all.reduce(|all, next| all.start.min(next.start)..all.end.max(next.end));
         all.unwrap_or(0..0)
     }
 
-    /// Whether it says all about its group, as a removal does, too: older records of the group are
-    /// not needed once it is durable.
+    /// Whether this is a checkpoint or a removal, which supersedes the group's older records once
+    /// it is durable.
     fn is_checkpoint(&self) -> bool {
         matches!(
             self.records.first(),
@@ -251,16 +252,16 @@ impl Submission {
 struct Queue {
     waiting: Vec<Submission>,
     bytes: u64,
-    /// Not all of `waiting` can wait.
+    /// Some submission in `waiting` needs a write now.
     is_due: bool,
     closed: bool,
-    /// A full disk closes the journal instead of being waited for.
+    /// Close the journal on a full disk instead of waiting for space.
     ends_when_full: bool,
-    /// The writer sleeps and has to be woken.
+    /// The writer is asleep and must be woken.
     idle: bool,
 }
 
-/// State the threads share.
+/// State shared by the journal's threads.
 struct Shared {
     config: JournalConfig,
     queue: Mutex<Queue>,
@@ -268,13 +269,13 @@ struct Shared {
     held: Held,
     files: FileSet,
     counters: Counters,
-    /// Counts file changes and close requests for the checkpoint thread.
+    /// Pending requests for the checkpoint thread.
     rolled: Mutex<Rolled>,
     rolled_changed: Condvar,
 }
 
 impl Shared {
-    /// Queues it for the writer; a closed journal drops it.
+    /// Queues a submission for the writer. A closed journal drops it.
     fn push(&self, submission: Submission) {
         let wake = {
             let mut queue = self.queue.lock();
@@ -299,20 +300,20 @@ struct Rolled {
     closed: bool,
 }
 
-/// Handle of the journal; clones share it.
+/// A handle to the journal, shared by its clones.
 #[derive(Clone)]
 pub struct Journal {
     shared: Arc<Shared>,
     threads: Arc<Mutex<Vec<JoinHandle<()>>>>,
-    /// `Some` when it has no threads.
+    /// `Some` if the journal runs without threads.
     turns: Option<Turns>,
 }
 
 impl Journal {
-    /// Reads what an earlier run left and starts the writer.
+    /// Recovers the existing journal and starts the writer.
     ///
     /// # Errors
-    /// When the folder cannot be read or written. Damage is not an error: see
+    /// Fails if the directory cannot be read or written. Corruption is not an error: see
     /// [`Recovered::damage`].
     pub fn open(config: JournalConfig) -> Result<(Journal, Recovered), StorageError> {
         let (shared, writer, recovered) = open(config)?;
@@ -324,11 +325,11 @@ impl Journal {
         Ok((journal, recovered))
     }
 
-    /// As [`Journal::open`], without threads: nothing is written but in the turns that are taken.
-    /// `filled` is called when there is something for a turn.
+    /// Like [`Journal::open`], but without threads: the journal writes only when the caller steps
+    /// it. `filled` is called when there is work for a step.
     ///
     /// # Errors
-    /// As [`Journal::open`].
+    /// Same as [`Journal::open`].
     pub fn open_without_threads(
         config: JournalConfig,
         filled: impl Fn() + Send + Sync + 'static,
@@ -343,14 +344,14 @@ impl Journal {
         Ok((journal, turns, recovered))
     }
 
-    /// Queues records of one group; `done` runs when they are durable, and all before them of that
-    /// group. Never waits. A closed journal takes nothing: the records and `done` are dropped.
+    /// Queues records of one group. `done` runs once they and all of that group's earlier records
+    /// are durable. Never blocks. A closed journal drops the records and `done`.
     pub fn submit(&self, records: Vec<Record>, done: Option<Completion>) {
         self.submit_in_order(Submission::new(records, done));
     }
 
-    /// As [`Journal::submit`], for records that are not worth a sync of their own: they are written
-    /// with the next ones, or for a barrier, or when the journal is closed.
+    /// Like [`Journal::submit`], for records that are not worth their own sync. They are written
+    /// with the next submission or barrier, or when the journal is closed.
     pub fn submit_with_next(&self, records: Vec<Record>, done: Option<Completion>) {
         self.submit_in_order(Submission {
             can_wait: true,
@@ -364,8 +365,8 @@ impl Journal {
         }
     }
 
-    /// As [`Journal::submit`], once `elsewhere`, which the records refer to, is synced. What the
-    /// group submits later waits for that, too.
+    /// Like [`Journal::submit`], but first syncs `referenced_file`, which the records reference.
+    /// The group's later submissions wait for that too.
     pub fn submit_after(
         &self,
         elsewhere: Arc<dyn Elsewhere>,
@@ -388,22 +389,22 @@ impl Journal {
         }
     }
 
-    /// Whether so many groups wait for their segments that others should do without
+    /// Whether so many groups are waiting for segment syncs that others should avoid
     /// [`Journal::submit_after`].
     pub fn is_crowded(&self) -> bool {
         self.shared.held.is_crowded()
     }
 
-    /// The folder that holds the journal's and those of the partitions.
+    /// The data directory, which holds the journal's and the partitions' directories.
     pub fn data_dir(&self) -> &Path {
         let dir = &self.shared.config.dir;
         dir.parent().unwrap_or(dir)
     }
 
-    /// Starts the thread that checkpoints when files are full and recycles the older ones. The
-    /// checkpointer must know every recovered group by now.
+    /// Starts the thread that checkpoints when files fill up and recycles the older ones. The
+    /// checkpointer must already know every recovered group.
     pub fn start_checkpoints(&self, checkpointer: Arc<dyn Checkpointer>) {
-        // Each start begins a new file: give up those that many short runs have left.
+        // Each startup begins a new file, so recycle those left by many short runs.
         let files = &self.shared.files;
         let due = files.count() > FILES_TO_REPLAY || files.is_short_of_space();
         self.shared.rolled.lock().due |= due;
@@ -424,13 +425,13 @@ impl Journal {
         }
     }
 
-    /// Blocks until everything submitted before is durable; false when the journal was closed
-    /// before this call and nothing can be said.
+    /// Blocks until everything submitted earlier is durable. Returns false if the journal was
+    /// already closed, in which case durability is unknown.
     pub fn sync_barrier(&self) -> bool {
         self.barrier(false)
     }
 
-    /// The same for the checkpoints among it, which need not wait for anything else.
+    /// Like `sync_barrier`, but waits only for checkpoints.
     fn checkpoint_barrier(&self) -> bool {
         self.barrier(true)
     }
@@ -447,7 +448,8 @@ impl Journal {
                 ..Submission::new(Vec::new(), Some(done))
             }
         };
-        // One behind what each group has waiting for segments, one behind the rest.
+        // One barrier behind each group that waits for a segment sync, and one behind everything
+        // else.
         let mut awaited = 1 + self.shared.held.follow_all(&barrier);
         self.push(barrier());
         drop(done);
@@ -460,12 +462,12 @@ impl Journal {
         awaited == 0
     }
 
-    /// Bytes that the journal's thread has yet to write.
+    /// Bytes queued for the writer thread.
     pub fn queued_bytes(&self) -> u64 {
         self.shared.queue.lock().bytes
     }
 
-    /// Counters so far.
+    /// The current counters.
     pub fn metrics(&self) -> JournalMetrics {
         let mut metrics = self.shared.counters.read();
         metrics.queued_bytes = self.queued_bytes() + self.shared.held.bytes();
@@ -473,13 +475,13 @@ impl Journal {
         metrics
     }
 
-    /// From now on a full disk is not waited for: it closes the journal, and what is queued is
-    /// dropped as in a crash. For a broker that stops.
+    /// Stops waiting for disk space: from now on a full disk closes the journal and drops the
+    /// queued records, as in a crash. For use during shutdown.
     pub fn end_when_full(&self) {
         self.shared.queue.lock().ends_when_full = true;
     }
 
-    /// Makes what is queued durable, as far as the disk has room, and ends the threads.
+    /// Makes the queued records durable, as far as disk space allows, and stops the threads.
     pub fn close(&self) {
         self.shared.held.close();
         {
@@ -521,7 +523,7 @@ fn open(config: JournalConfig) -> Result<(Arc<Shared>, Writer, Recovered), Stora
     Ok((shared, writer, recovered))
 }
 
-/// The state of each group with entries whose bodies were found in segments.
+/// The full state of each group that has entries whose bodies were read from segments.
 fn entries_in_segments(recovered: &Recovered) -> Vec<Submission> {
     if recovered.damage.is_some() {
         return Vec::new();
@@ -531,8 +533,8 @@ fn entries_in_segments(recovered: &Recovered) -> Vec<Submission> {
     records.map(|r| Submission::new(r, None)).collect()
 }
 
-/// Writes entries whose bodies were found in segments into the journal: opening the partitions cuts
-/// the segments.
+/// Copies entries whose bodies were read from segments into the journal, because opening the
+/// partitions truncates the segments.
 fn bring_home(
     shared: &Shared,
     writer: &mut Writer,

@@ -133,7 +133,8 @@ proptest! {
         }
     }
 
-    /// The verdict depends on neither codec nor chunk boundaries, and accepted records are readable.
+    /// The result depends on neither the codec nor chunk boundaries, and accepted records are
+    /// readable.
     #[test]
     fn a_changed_byte_gets_one_verdict(position in 0usize..33, byte in any::<u8>()) {
         let mut records = record(&[0, 1, 2, b'v', 2, 2, b'k', 1]).repeat(3);
