@@ -1,10 +1,10 @@
-//! Reads the journal back after a start.
+//! Recovers the journal at startup.
 //!
-//! A batch that fails its checksum with nothing valid after it was being written when the process
-//! or the power went: it was never acknowledged and is cut. One with a valid batch after it had
-//! been acknowledged: that is damage, and is reported instead of silently shortening the log. (A
-//! flipped bit in the very last acknowledged batch looks like the first case; no single copy can
-//! tell.)
+//! A batch that fails its checksum with nothing valid after it is a torn write from a crash or
+//! power loss. It was never acknowledged and is truncated. If a valid batch follows, it had been
+//! acknowledged: that is corruption, and is reported instead of silently shortening the log. (A
+//! flipped bit in the very last acknowledged batch looks like a torn write; a single copy cannot
+//! distinguish the two.)
 
 use super::format::{BATCH_HEADER, BLOCK, BatchHead, FileHead, RecordReader, Unreadable, blocks};
 use super::{EntryRecord, EntryReference, Record, bodies};
@@ -16,11 +16,11 @@ use std::fmt;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-/// What the journal holds for one group.
+/// The recovered state of one group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RecoveredGroup {
     pub vote: Option<Bytes>,
-    /// `(index, term)` the last checkpoint covers.
+    /// `(index, term)` of the last entry that the last checkpoint covers.
     pub applied: Option<(u64, u64)>,
     /// State of the last checkpoint.
     pub state: Option<Bytes>,
@@ -30,25 +30,25 @@ pub struct RecoveredGroup {
     pub committed: Option<(u64, u64)>,
 }
 
-/// What a start finds.
+/// The result of recovery.
 #[derive(Debug, Default)]
 pub struct Recovered {
     pub groups: BTreeMap<GroupId, RecoveredGroup>,
     /// Set when acknowledged bytes are unreadable.
     pub damage: Option<JournalDamage>,
-    /// Groups with entries whose bodies lay in segments.
+    /// Groups with entries whose bodies were read from segments.
     pub elsewhere: BTreeSet<GroupId>,
 }
 
 impl RecoveredGroup {
-    /// Where the entry with an index is in `entries`, if it is there.
+    /// The position in `entries` of the entry with `index`, if present.
     pub(super) fn place_of(&self, index: u64) -> Option<usize> {
         let first = self.entries.first()?.index;
         let place = usize::try_from(index.checked_sub(first)?).ok()?;
         (place < self.entries.len()).then_some(place)
     }
 
-    /// All there is to know of it, to be submitted as it is.
+    /// The group's full state as records, ready to be submitted.
     pub fn records(&self, group: GroupId) -> Vec<Record> {
         let mut records = vec![Record::Checkpoint {
             group,
@@ -62,7 +62,7 @@ impl RecoveredGroup {
     }
 }
 
-/// Where acknowledged bytes are unreadable.
+/// The location of unreadable data.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JournalDamage {
     pub file: PathBuf,
@@ -82,10 +82,10 @@ impl fmt::Display for JournalDamage {
     }
 }
 
-/// Where writing goes on.
+/// Where writing resumes.
 #[derive(Debug, Default, Clone)]
 pub struct Position {
-    /// Sequence of the next file.
+    /// Sequence number of the next file.
     pub next_file: u64,
     pub next_batch: u64,
     /// Files that hold records, oldest first.
@@ -95,12 +95,12 @@ pub struct Position {
     pub used_bytes: Vec<(PathBuf, u64)>,
 }
 
-/// A start goes on with batch numbers this much higher, so that a missing batch shows as a gap of
-/// another size.
+/// Batch numbers jump by this much at startup, so that a missing batch shows as a gap of a
+/// different size.
 const RESTART_GAP: u64 = 1_000_000;
 pub const SUFFIX: &str = "journal";
 
-/// Journal files of a folder by sequence number.
+/// The journal files in a directory, sorted by sequence number.
 pub fn list(dir: &Path) -> Result<Vec<(u64, PathBuf)>, StorageError> {
     let mut files = Vec::new();
     for entry in std::fs::read_dir(dir).map_err(|e| StorageError::io(dir, e))? {
@@ -119,7 +119,7 @@ pub fn list(dir: &Path) -> Result<Vec<(u64, PathBuf)>, StorageError> {
     Ok(files)
 }
 
-/// Replays all files of `dir`, reads what they refer to, and cuts what was not finished.
+/// Replays all files in `dir`, loads the referenced batches, and truncates torn writes.
 pub fn recover(dir: &Path) -> Result<(Recovered, Position), StorageError> {
     let Replayed {
         mut recovered,
@@ -130,7 +130,7 @@ pub fn recover(dir: &Path) -> Result<(Recovered, Position), StorageError> {
     read_bodies(dir, &mut recovered, references);
     for torn in &unfinished {
         tracing::info!(
-            "journal ends with an unfinished batch in {} at byte {}: cut",
+            "truncating an incomplete batch at the end of the journal, in {} at byte {}",
             torn.file.display(),
             torn.position
         );
@@ -142,7 +142,7 @@ pub fn recover(dir: &Path) -> Result<(Recovered, Position), StorageError> {
     Ok((recovered, position))
 }
 
-/// Gives entries the bodies that lie in segments, unless there is damage already.
+/// Loads the entry bodies that are stored in segments, unless corruption was already found.
 pub fn read_bodies(dir: &Path, recovered: &mut Recovered, references: References) {
     if recovered.damage.is_some() {
         return;
@@ -154,21 +154,21 @@ pub fn read_bodies(dir: &Path, recovered: &mut Recovered, references: References
     }
 }
 
-/// What all files together say.
+/// The result of replaying all files.
 pub struct Replayed {
-    /// Entries whose bodies lie in segments have none.
+    /// Entries whose bodies are in segments have empty bodies.
     pub recovered: Recovered,
     pub position: Position,
-    /// Where unfinished batches stand that a start will cut; none when there is damage.
+    /// The torn batches that recovery will truncate; empty if there is corruption.
     pub unfinished: Vec<JournalDamage>,
-    /// The bodies that lie in segments, some of them of entries that are gone.
+    /// References to bodies in segments, including some for entries that no longer exist.
     pub references: References,
 }
 
-/// By group and index of the entry.
+/// Keyed by group and entry index.
 pub type References = BTreeMap<(GroupId, u64), EntryReference>;
 
-/// Reads all files of `dir` without touching them.
+/// Reads all files in `dir` without modifying them.
 pub fn replay(dir: &Path) -> Result<Replayed, StorageError> {
     let files = list(dir)?;
     let mut replay = Replay::default();
@@ -178,7 +178,7 @@ pub fn replay(dir: &Path) -> Result<Replayed, StorageError> {
         files: Vec::new(),
         used_bytes: Vec::new(),
     };
-    // Places from which on a file is unreadable, with no valid batch after any of them so far.
+    // Positions from which a file is unreadable, with no valid batch found after any of them yet.
     let mut broken: Vec<JournalDamage> = Vec::new();
     for (sequence, path) in files {
         let bytes = std::fs::read(&path).map_err(|e| StorageError::io(&path, e))?;
@@ -200,7 +200,7 @@ pub fn replay(dir: &Path) -> Result<Replayed, StorageError> {
             return Err(StorageError::newer(&path, format!("record kind {kind}")));
         }
         if scan.found_after_break || (look_only && scan.batches > 0) {
-            // Valid batches follow an unreadable place, in this file or an earlier one.
+            // Valid batches follow an unreadable position in this file or an earlier one.
             let damage = broken.drain(..).next().unwrap_or(JournalDamage {
                 file: path.clone(),
                 position: scan.broken_at.unwrap_or(0),
@@ -237,9 +237,9 @@ pub fn replay(dir: &Path) -> Result<Replayed, StorageError> {
     })
 }
 
-/// Removes the header of an unfinished batch, so that it is not taken for damage once later files
-/// exist. Its block never held acknowledged bytes. A file without a header of its own holds none at
-/// all and is removed.
+/// Zeroes the header of a torn batch, so that it is not mistaken for corruption once later files
+/// exist. Its block never held acknowledged data. A file without a valid header holds none at all
+/// and is deleted.
 fn wipe(torn: &JournalDamage) -> Result<(), StorageError> {
     let clear = || -> std::io::Result<()> {
         if torn.position == 0 {
@@ -252,7 +252,7 @@ fn wipe(torn: &JournalDamage) -> Result<(), StorageError> {
     clear().map_err(|e| StorageError::io(&torn.file, e))
 }
 
-/// Reads the bytes of one journal file; for fuzzing and offline inspection.
+/// Replays the bytes of one journal file, for fuzzing and offline inspection.
 pub fn read_journal_bytes(bytes: &[u8]) -> Recovered {
     let mut replay = Replay::default();
     let sequence = FileHead::parse(bytes).map_or(0, |head| head.sequence);
@@ -282,7 +282,7 @@ struct Scan {
     batches: u64,
     /// End of the last valid batch, or of the header; 0 if the header is unreadable.
     used_bytes: u64,
-    /// First block after the last valid batch, when it holds something unreadable.
+    /// The first block after the last valid batch, if it holds unreadable data.
     broken_at: Option<u64>,
     found_after_break: bool,
 }
@@ -305,13 +305,14 @@ impl Source<'_> {
     }
 }
 
-/// Reads one file's batches into `replay`, or only looks for them when `look_only`.
+/// Replays one file's batches into `replay`, or only counts them with `scan_only`.
 fn scan(source: Source<'_>, last_batch: u64, replay: &mut Replay, look_only: bool) -> Scan {
     let (bytes, sequence) = (source.bytes, source.sequence);
     let mut result = Scan::default();
     let head = FileHead::parse(bytes).filter(|head| head.sequence == sequence);
     let Some(FileHead { key, .. }) = head else {
-        // With the key unknown, any newer batch counts: a header is durable before its first batch.
+        // The key is unknown, so any newer batch counts: a header is durable before its first
+        // batch.
         result.broken_at = Some(0);
         result.found_after_break = later_batch(bytes, 0, None, last_batch);
         return result;
@@ -335,7 +336,7 @@ fn scan(source: Source<'_>, last_batch: u64, replay: &mut Replay, look_only: boo
     }
     result.used_bytes = at as u64;
     if at < bytes.len() {
-        // The rest is what a recycled file held before, or zeros, or a torn batch.
+        // The rest is stale data of a recycled file, zeros, or a torn batch.
         result.found_after_break = later_batch(bytes, at, Some(key), last);
         if result.found_after_break || BatchHead::was_meant(&bytes[at..], key, last) {
             result.broken_at = Some(at as u64);
@@ -344,13 +345,13 @@ fn scan(source: Source<'_>, last_batch: u64, replay: &mut Replay, look_only: boo
     result
 }
 
-/// Whether something acknowledged lay between two batches that follow each other.
+/// Whether an acknowledged batch is missing between two consecutive batches.
 fn last_batch_missing(last: u64, next: u64) -> bool {
     last != 0 && next != last + 1 && next != last + RESTART_GAP
 }
 
-/// The batch at `at`, when it belongs to the file with `key`, is newer than `last` and its payload
-/// is whole.
+/// The batch at `at`, if it belongs to the file with `key`, is newer than `last` and has an intact
+/// payload.
 pub(super) fn valid_batch(
     bytes: &[u8],
     at: usize,
@@ -379,11 +380,11 @@ fn later_batch(bytes: &[u8], from: usize, key: Option<u64>, last: u64) -> bool {
 struct Replay {
     groups: BTreeMap<GroupId, RecoveredGroup>,
     damage: Option<JournalDamage>,
-    /// Kind of a record that this build does not know.
+    /// The kind of a record that this build does not support.
     unknown: Option<u8>,
     last_batch: u64,
-    /// Groups whose first entries lay in files that are recycled, and where that shows. Files are
-    /// recycled once every group has a checkpoint, so one follows for each of these.
+    /// Groups whose first entries were in recycled files, and where that was detected. Files are
+    /// recycled only once every group has a checkpoint, so one must follow for each of these.
     headless: BTreeMap<GroupId, JournalDamage>,
     references: References,
 }
@@ -408,7 +409,8 @@ impl Replay {
         }
     }
 
-    /// After the last file: a group still without its beginning has lost it.
+    /// Called after the last file. A group that still has neither its first entries nor a
+    /// checkpoint is corrupt.
     fn end(&mut self) {
         if let Some((_, damage)) = self.headless.pop_first() {
             self.damage.get_or_insert(damage);
@@ -495,7 +497,8 @@ impl Replay {
 }
 
 impl RecoveredGroup {
-    /// Whether `entry` is the first known of a log that begins earlier. Raft starts at 0.
+    /// Whether `entry` is the first one found of a log that starts earlier. Raft indices start at
+    /// 0.
     fn is_headless_with(&self, entry: &EntryRecord) -> bool {
         self.entries.is_empty() && self.applied.is_none() && entry.index > 0
     }

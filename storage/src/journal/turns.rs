@@ -1,13 +1,13 @@
-//! A journal without threads: whoever opened it says when it writes and when it checkpoints. The
-//! simulation does, so that a seed decides what is on disk when the power goes.
+//! A journal without threads, whose owner decides when it writes and checkpoints. The simulation
+//! uses it, so that a seed determines what is on disk at a power loss.
 
 use super::writer::Writer;
 use super::{Checkpointer, Journal, Shared, Submission, files};
 use parking_lot::Mutex;
 use std::sync::{Arc, Weak};
 
-/// The turns of one journal; clones share them. Not for several threads: a completion runs in the
-/// turn that it completes.
+/// Drives one journal step by step; clones share it. For use from a single thread: a completion
+/// runs inside the step that completes it.
 #[derive(Clone)]
 pub struct Turns(Arc<Inner>);
 
@@ -19,9 +19,9 @@ struct Inner {
 
 struct State {
     writer: Writer,
-    /// What is on its way to the disk.
+    /// The submissions of the write in flight.
     begun: Vec<Submission>,
-    /// Weak, because it holds the journal, and so these turns.
+    /// Weak, because the checkpointer holds the journal, which holds this stepper.
     checkpointer: Option<Weak<dyn Checkpointer>>,
 }
 
@@ -43,7 +43,8 @@ impl Turns {
         }))
     }
 
-    /// Begins to write what is queued, unless a write is under way; whether one is under way now.
+    /// Starts writing the queued submissions, unless a write is in flight. Returns whether one is
+    /// in flight now.
     pub fn begin(&self) -> bool {
         let mut state = self.0.state.lock();
         if state.begun.is_empty() {
@@ -52,8 +53,8 @@ impl Turns {
         !state.begun.is_empty()
     }
 
-    /// Runs the completions of what was begun although it is not on disk, as after the sync of a
-    /// disk that lies.
+    /// Runs the completions of the in-flight write before it is on disk, like a disk that ignores
+    /// syncs.
     pub fn complete_early(&self) {
         let mut state = self.0.state.lock();
         for completion in state.begun.iter_mut().filter_map(|s| s.done.take()) {
@@ -61,25 +62,25 @@ impl Turns {
         }
     }
 
-    /// What was begun is on disk.
+    /// Completes the in-flight write.
     pub fn finish(&self) {
         let mut state = self.0.state.lock();
         let mut begun = std::mem::take(&mut state.begun);
         state.writer.write_all(&mut begun);
     }
 
-    /// The power goes while what was begun is written: of its bytes the first `kept` stay. There
-    /// must be no other turn.
+    /// Simulates power loss during the in-flight write: only its first `kept` bytes reach the disk.
+    /// No further step may follow.
     ///
     /// # Errors
-    /// When the bytes cannot be written.
+    /// Fails if the bytes cannot be written.
     pub fn tear(&self, kept: usize) -> std::io::Result<()> {
         let mut state = self.0.state.lock();
         let begun = std::mem::take(&mut state.begun);
         state.writer.tear(&begun, kept)
     }
 
-    /// Prepares a file, checkpoints and gives files up, as far as any of it is due.
+    /// Prepares a file, checkpoints and recycles files, as far as each is due.
     pub fn look_after_files(&self, journal: &Journal) {
         let asked = std::mem::take(&mut *self.0.shared.rolled.lock());
         let checkpointer = self.0.state.lock().checkpointer.clone();
@@ -96,7 +97,7 @@ impl Turns {
         (self.0.filled)();
     }
 
-    /// Writes what was begun and all that is queued.
+    /// Writes the in-flight and all queued submissions.
     pub(super) fn write_all(&self) {
         while self.begin() {
             self.finish();

@@ -1,4 +1,4 @@
-//! Writes the queue batch by batch: group commit. On the journal's thread, or in the turns of
+//! Writes the queue batch by batch (group commit), on the journal's thread or driven by
 //! [`turns`](super::turns).
 
 use super::backlog::Backlog;
@@ -12,9 +12,10 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// How long a full disk is left alone.
+/// Delay before retrying on a full disk.
 const FULL_RETRY: Duration = Duration::from_millis(500);
-/// A write that takes so long is told of: clients see it, and nothing else says why.
+/// A write that takes this long is logged, because clients notice it and nothing else explains the
+/// delay.
 const SLOW: Duration = Duration::from_secs(1);
 /// Staging memory kept between batches.
 const STAGING_KEPT: usize = 5 * 1024 * 1024;
@@ -23,13 +24,13 @@ pub struct Writer {
     shared: Arc<Shared>,
     active: ActiveFile,
     next_batch: u64,
-    /// Bytes elsewhere that the records of `active` refer to.
+    /// Segment bytes that the records in `active` reference.
     referred: u64,
     staging: Aligned,
     backlog: Backlog,
-    /// The file after `active` has been asked for.
+    /// Whether the file after `active` has been requested.
     prepare_asked: bool,
-    /// How often there was no room for another file, since there last was.
+    /// Consecutive waits for disk space.
     full: u32,
 }
 
@@ -84,8 +85,8 @@ impl Writer {
         }
     }
 
-    /// Makes `work` durable, in batches, and runs its completions. False when the disk is full and
-    /// the journal is to end then: it is closed, and what is not durable is dropped.
+    /// Makes `work` durable in batches and runs its completions. Returns false if the disk is full
+    /// and the journal is set to close then; records that are not durable are dropped.
     pub fn write_all(&mut self, work: &mut Vec<Submission>) -> bool {
         self.backlog.extend(work);
         while !self.backlog.is_empty() {
@@ -96,7 +97,7 @@ impl Writer {
         true
     }
 
-    /// The same with one batch of the backlog.
+    /// Like `write_all`, for one batch of the backlog.
     fn write_next(&mut self) -> bool {
         let batch = self.backlog.take(self.shared.config.max_batch_bytes);
         let bytes = batch.iter().map(|s| s.bytes).sum();
@@ -108,8 +109,8 @@ impl Writer {
         self.write_checkpoints()
     }
 
-    /// On a full disk: writes checkpoints, as these give files up, or waits a while. Nothing is
-    /// lost meanwhile, only late. False when the journal is to end on a full disk.
+    /// On a full disk, writes checkpoints, which release files, or else sleeps. Other records are
+    /// delayed but not lost. Returns false if the journal is set to close on a full disk.
     fn write_checkpoints(&mut self) -> bool {
         if self.shared.queue.lock().ends_when_full {
             self.give_up();
@@ -119,7 +120,7 @@ impl Writer {
         let batch = self.backlog.take_checkpoints(room);
         if batch.is_empty() {
             if self.full.is_multiple_of(20) {
-                tracing::warn!("disk full: the journal waits for room");
+                tracing::warn!("disk full: the journal is waiting for free space");
             }
             self.full += 1;
             std::thread::sleep(FULL_RETRY);
@@ -129,7 +130,7 @@ impl Writer {
         true
     }
 
-    /// Makes a batch durable and runs its completions, and those that waited for it.
+    /// Makes a batch durable, then runs its completions and the barriers that waited for it.
     fn settle(&mut self, mut batch: Vec<Submission>, bytes: usize) {
         if Defect::AckBeforeWrite.is_on() {
             acknowledge_early(&mut batch);
@@ -147,7 +148,7 @@ impl Writer {
         }
     }
 
-    /// Closes the journal and drops what is queued.
+    /// Closes the journal and drops the queued submissions.
     fn give_up(&mut self) {
         self.backlog = Backlog::default();
         let mut queue = self.shared.queue.lock();
@@ -155,13 +156,12 @@ impl Writer {
         let dropped = std::mem::take(&mut queue.waiting);
         drop(queue);
         tracing::warn!(
-            "stopping on a full disk: what was not acknowledged yet is dropped ({} writes and more)",
+            "stopping on a full disk: dropping unacknowledged writes (at least {})",
             dropped.len()
         );
     }
 
-    /// Writes only the first `kept` bytes of what would be one batch, as when the power goes
-    /// meanwhile.
+    /// Writes only the first `kept` bytes of a batch, as in a power loss.
     pub fn tear(&mut self, work: &[Submission], kept: usize) -> std::io::Result<()> {
         let bytes: usize = work.iter().map(|s| s.bytes).sum();
         let total = blocks(BATCH_HEADER + bytes);
@@ -174,7 +174,8 @@ impl Writer {
         self.active.file.write_all_at(kept, self.active.position)
     }
 
-    /// Writes one batch, for which there is room, and makes it durable, or ends the process.
+    /// Writes one batch, which must fit in the active file, and makes it durable. Aborts the
+    /// process on failure.
     fn write(&mut self, batch: &[Submission], bytes: usize) {
         let total = blocks(BATCH_HEADER + bytes);
         let records = batch.iter().map(|s| s.records.len()).sum::<usize>();
@@ -193,8 +194,8 @@ impl Writer {
                 }
             });
         if let Err(error) = written {
-            // What the disk holds now is unknown, and asking again would not tell: a page that
-            // failed to be written may count as clean.
+            // The disk's contents are now unknown, and a retry would prove nothing: the kernel may
+            // mark a page clean after a failed write.
             tracing::error!(
                 "cannot write the journal {}: {error}; stopping",
                 self.active.path.display()
@@ -205,7 +206,8 @@ impl Writer {
         if took >= SLOW {
             let took = took.as_secs_f64();
             tracing::warn!(
-                "the disk took {took:.1} s for a write; nothing is acknowledged meanwhile"
+                "slow disk: a journal write took {took:.1} s, during which nothing was \
+                 acknowledged"
             );
         }
         self.shared
@@ -234,7 +236,7 @@ impl Writer {
             write_record(record, out);
         }
         let payload = &out[start + BATCH_HEADER..];
-        debug_assert_eq!(payload.len(), bytes, "records have the size they announce");
+        debug_assert_eq!(payload.len(), bytes, "records match their computed size");
         let head = BatchHead {
             key: self.active.key,
             batch: self.next_batch,
@@ -246,14 +248,14 @@ impl Writer {
         out.resize(start + total, 0);
     }
 
-    /// Goes on with the next file when this one has no room for a batch of `bytes`. While there is
-    /// no other, its last quarter is for checkpoints: when it was full of other things, no file
-    /// could ever be given up. False when the disk is full.
+    /// Rolls to the next file if a batch of `bytes` does not fit. While no next file exists, the
+    /// last quarter of the active file is reserved for checkpoints; otherwise no file could ever be
+    /// released. Returns false if the disk is full.
     fn make_room(&mut self, bytes: usize) -> bool {
         let total = blocks(BATCH_HEADER + bytes) as u64;
         let left = self.active.left();
         let fits_beside_checkpoints = total + self.active.bytes / 4 <= left;
-        // What a start reads for a file counts as if it were in it.
+        // Referenced bytes count towards the file's size, because recovery has to read them.
         let has_next = self.shared.files.has_next();
         let is_spent = has_next && self.active.position + self.referred >= self.active.bytes;
         if !is_spent && (fits_beside_checkpoints || total <= left && has_next) {
@@ -276,7 +278,7 @@ impl Writer {
     }
 }
 
-/// The defect of the same name: what is told durable is not even written for a while.
+/// The `ack-before-write` defect: runs the completions well before the batch is written.
 fn acknowledge_early(batch: &mut [Submission]) {
     for submission in batch {
         if let Some(done) = submission.done.take() {

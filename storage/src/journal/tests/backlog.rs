@@ -1,4 +1,4 @@
-//! Whose turn it is when more is queued than one batch holds.
+//! Scheduling when more than one batch is queued.
 
 use super::super::Submission;
 use super::super::backlog::Backlog;
@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 
 const BATCH: usize = 256 * 1024;
 
-/// What a submission of `bytes` looks like to the backlog; `tag` tells it from others of its group.
+/// A submission that counts as `bytes`. `tag` distinguishes it within its group.
 fn submission(group: u64, tag: u64, bytes: usize) -> Submission {
     Submission {
         records: vec![entry(group, tag, Vec::new())],
@@ -20,7 +20,7 @@ fn submission(group: u64, tag: u64, bytes: usize) -> Submission {
     }
 }
 
-/// A completion without records, which notes `tag` when it runs.
+/// A barrier that records `tag` when it completes.
 fn barrier(tag: u64, run: &Arc<Mutex<Vec<u64>>>) -> Submission {
     let run = run.clone();
     Submission {
@@ -32,7 +32,7 @@ fn barrier(tag: u64, run: &Arc<Mutex<Vec<u64>>>) -> Submission {
     }
 }
 
-/// Group and tag; `None` of a barrier.
+/// The group and tag of a submission; `None` for a barrier.
 fn name(submission: &Submission) -> Option<(u64, u64)> {
     match submission.records.first()? {
         Record::Entry { group, entry } => Some((group.0, entry.index)),
@@ -75,7 +75,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// Takes a batch, as the writer does, off what is expected.
+/// Takes a batch as the writer does, and removes it from the expected submissions.
 fn take(
     backlog: &mut Backlog,
     waiting: &mut VecDeque<(u64, u64, usize)>,
@@ -132,8 +132,8 @@ proptest! {
     }
 }
 
-/// What a group was after each of its submissions, and how many of these are acknowledged. One that
-/// is not there is one without anything.
+/// A group's state after each of its submissions, and how many of those are acknowledged. An absent
+/// group counts as empty.
 #[derive(Default)]
 struct History {
     states: Vec<RecoveredGroup>,
@@ -141,8 +141,8 @@ struct History {
 }
 
 impl History {
-    /// Whether a start that finds `found` finds everything acknowledged, and nothing that never
-    /// was.
+    /// Whether the recovered state `found` has everything acknowledged, and nothing that was never
+    /// submitted.
     fn allows(&self, found: &RecoveredGroup) -> bool {
         let acknowledged = *self.acknowledged.lock();
         let Some(since) = acknowledged.checked_sub(1) else {
@@ -169,7 +169,7 @@ impl History {
 }
 
 proptest! {
-    /// The power may go after any batch.
+    /// Power may be lost after any batch.
     #[test]
     fn after_each_batch_all_that_is_acknowledged_is_there(steps in prop::collection::vec(change(), 1..200)) {
         const BATCH: usize = 4_000;
@@ -206,7 +206,7 @@ proptest! {
                     bytes,
                     done: Some(Box::new(move || {
                         let last = std::mem::replace(&mut *acknowledged.lock(), number);
-                        assert_eq!(last + 1, number, "in the group's order");
+                        assert_eq!(last + 1, number, "completions run in the group's order");
                     })),
                     of_checkpoints: false,
                     can_wait: false,
@@ -285,8 +285,8 @@ fn what_a_checkpoint_says_is_not_written_before_it() {
     assert!(written.into_iter().skip(1).eq(entries));
 }
 
-/// Files are given up once checkpoints are durable. A removed group has none: what is left of it in
-/// later files would have lost its beginning, unless its removal is durable as well.
+/// Files are recycled once checkpoints are durable. A removed group has no checkpoint, so unless
+/// its removal is durable too, its records in later files would have lost their prefix.
 #[test]
 fn files_are_not_given_up_before_a_removal_is_durable() {
     let mut backlog = Backlog::default();
@@ -307,11 +307,11 @@ fn files_are_not_given_up_before_a_removal_is_durable() {
     backlog.extend(&mut arrived);
     assert!(
         backlog.take_checkpoints(0).is_empty(),
-        "there is no room yet"
+        "there is no space yet"
     );
     backlog.passed().into_iter().for_each(|done| done());
     assert!(passed.lock().is_empty(), "the removal is not durable");
-    // It needs nothing before it, also on a full disk.
+    // The removal depends on no earlier record, even on a full disk.
     let batch = backlog.take_checkpoints(BATCH);
     assert!(
         matches!(batch[..], [Submission { ref records, .. }] if matches!(records[..], [Record::Remove { .. }]))

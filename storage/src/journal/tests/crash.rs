@@ -1,4 +1,4 @@
-//! What a crash or a failing disk leaves: torn tails are cut, damage is reported.
+//! Recovery after a crash or disk fault: torn tails are truncated, corruption is reported.
 
 use super::super::format::{BatchHead, FILE_HEADER};
 use super::*;
@@ -16,7 +16,7 @@ struct Written {
     name: std::ffi::OsString,
     bytes: Vec<u8>,
     batches: Vec<Batch>,
-    /// `states[n]`: what the first `n` batches amount to.
+    /// `states[n]` is the state after the first `n` batches.
     states: Vec<Groups>,
 }
 
@@ -25,12 +25,12 @@ impl Written {
         self.dir.path().join(&self.name)
     }
 
-    /// Batches whose records end at or before `cut`.
+    /// Number of batches whose records end at or before `cut`.
     fn whole_before(&self, cut: usize) -> usize {
         self.batches.iter().take_while(|b| b.end <= cut).count()
     }
 
-    /// Recovers with `bytes` instead of what was written.
+    /// Replaces the file's content with `bytes` and recovers.
     fn recover_from(&self, bytes: &[u8]) -> Recovered {
         std::fs::write(self.path(), bytes).expect("written");
         recover(self.dir.path()).expect("the file is readable").0
@@ -77,7 +77,7 @@ fn submissions() -> Vec<Vec<Record>> {
     ]
 }
 
-/// Writes each submission as a batch of its own into a file that holds what `before` left.
+/// Writes each submission as its own batch into a new journal.
 fn written() -> Written {
     let dir = scratch();
     let (journal, _) = open(dir.path());
@@ -98,7 +98,7 @@ fn written() -> Written {
         assert_eq!(journal.metrics().bytes as usize, at - BLOCK);
     }
     journal.close();
-    let (_, path) = list(dir.path()).expect("the folder").remove(0);
+    let (_, path) = list(dir.path()).expect("the directory").remove(0);
     Written {
         name: path.file_name().expect("a name").to_owned(),
         bytes: std::fs::read(&path).expect("read"),
@@ -108,7 +108,7 @@ fn written() -> Written {
     }
 }
 
-/// Positions worth trying: every byte of headers and records, and some of the padding.
+/// The positions to test: every byte of headers and records, and some of the padding.
 fn positions(written: &Written) -> Vec<usize> {
     let end = written.batches.last().expect("a batch").end;
     let in_use = |at: &usize| {
@@ -130,7 +130,7 @@ fn cut_at_every_byte_all_that_was_acknowledged_before_is_there() {
         let mut zeroed = written.bytes.clone();
         zeroed[cut..].fill(0);
         for bytes in [&written.bytes[..cut], &zeroed] {
-            // A start repairs the tail; the next one must find the same.
+            // Recovery repairs the tail; a second recovery must find the same state.
             let first = written.recover_from(bytes);
             assert_eq!(first.damage, None, "cut at {cut}");
             assert_eq!(first.groups, written.states[whole], "cut at {cut}");
@@ -160,8 +160,8 @@ fn writing_goes_on_after_a_cut_and_survives_further_starts() {
     }
 }
 
-/// The last batch was under way: any of its blocks may be on the disk, the others hold what the
-/// recycled file held before.
+/// The last batch was in flight: any of its blocks may be on disk, while the others hold stale data
+/// of the recycled file.
 #[test]
 fn any_blocks_of_an_unfinished_batch_are_a_torn_tail() {
     let written = written();
@@ -195,8 +195,8 @@ fn any_blocks_of_an_unfinished_batch_are_a_torn_tail() {
     }
 }
 
-/// Records are chosen by clients. What a recycled file still holds of them must not become part of
-/// the journal, even if it was made to look like batches of the file it will be.
+/// Clients control record contents. Stale records in a recycled file must not become part of the
+/// journal, even if they were crafted to look like batches of the file's next use.
 #[test]
 fn records_that_look_like_batches_are_neither_replayed_nor_damage() {
     let written = written();
@@ -219,7 +219,7 @@ fn records_that_look_like_batches_are_neither_replayed_nor_damage() {
             assert_eq!(Some(&recovered.groups), written.states.last(), "key {key}");
         }
     }
-    // They would work if the key could be known.
+    // The forged batches would be replayed if the key were known.
     assert_eq!(
         recover_with(last.key, next, end).groups.get(&GroupId(1)),
         None
@@ -228,7 +228,7 @@ fn records_that_look_like_batches_are_neither_replayed_nor_damage() {
 
 fn last_head(written: &Written) -> BatchHead {
     let start = written.batches.last().expect("a batch").start;
-    BatchHead::parse(&written.bytes[start..]).expect("a head")
+    BatchHead::parse(&written.bytes[start..]).expect("a header")
 }
 
 /// Valid batches, one in each block.
@@ -257,20 +257,20 @@ fn a_flipped_bit_with_batches_after_it_is_damage_at_its_batch() {
         for at in batch.start..batch.end {
             let mut bytes = written.bytes.clone();
             bytes[at] ^= 1 << (at % 8);
-            let damage = written.recover_from(&bytes).damage.expect("damage");
+            let damage = written.recover_from(&bytes).damage.expect("corruption");
             assert_eq!(damage.position, batch.start as u64, "flip at {at}");
             assert_eq!(damage.file, written.path(), "flip at {at}");
             assert!(damage.to_string().contains("at byte"), "{damage}");
         }
     }
-    // In the file's own header, of which these bytes are in use.
+    // Flips in the used bytes of the file header.
     for at in 0..FILE_HEADER {
         let mut bytes = written.bytes.clone();
         bytes[at] ^= 1 << (at % 8);
-        let damage = written.recover_from(&bytes).damage.expect("damage");
+        let damage = written.recover_from(&bytes).damage.expect("corruption");
         assert_eq!((damage.position, damage.file), (0, written.path()));
     }
-    // The documented limit: in the last batch it looks like a torn tail.
+    // The documented limit: a flip in the last batch looks like a torn tail.
     for at in last.start..last.end {
         let mut bytes = written.bytes.clone();
         bytes[at] ^= 1 << (at % 8);
@@ -289,7 +289,7 @@ fn a_flipped_bit_in_the_last_batch_of_an_earlier_file_is_damage() {
     let (journal, _) = open(dir.path());
     write(&journal, vec![vote(2, b"in the next file")]);
     journal.close();
-    let (_, path) = list(dir.path()).expect("the folder").remove(0);
+    let (_, path) = list(dir.path()).expect("the directory").remove(0);
     let good = std::fs::read(&path).expect("read");
     let end = BATCH_HEADER + record_bytes(&vote(1, b"alone in its file"));
     for at in (0..FILE_HEADER).chain(BLOCK..BLOCK + end) {
@@ -298,7 +298,7 @@ fn a_flipped_bit_in_the_last_batch_of_an_earlier_file_is_damage() {
             bytes[at] ^= 1 << bit;
             std::fs::write(&path, &bytes).expect("written");
             let (recovered, _) = recover(dir.path()).expect("readable");
-            let damage = recovered.damage.expect("damage");
+            let damage = recovered.damage.expect("corruption");
             assert_eq!(damage.file, path, "flip at {at}");
             assert_eq!(damage.position as usize, at / BLOCK * BLOCK, "flip at {at}");
         }
@@ -313,14 +313,15 @@ fn damage_is_reported_at_every_start_until_the_files_are_gone() {
     std::fs::write(written.path(), &bytes).expect("written");
     for _ in 0..3 {
         let (journal, recovered) = open(written.dir.path());
-        let damage = recovered.damage.expect("damage");
+        let damage = recovered.damage.expect("corruption");
         assert_eq!(damage.position, written.batches[1].start as u64);
         write(&journal, vec![vote(5, b"goes on")]);
         journal.close();
     }
 }
 
-/// Nothing of it is taken for damage, which would be set aside, or cut.
+/// Data from a newer build is neither treated as corruption, which would move it aside, nor
+/// truncated.
 #[test]
 fn what_a_newer_build_wrote_is_refused_and_left_alone() {
     let written = written();
@@ -346,16 +347,16 @@ fn what_a_newer_build_wrote_is_refused_and_left_alone() {
         std::fs::write(&path, &bytes).expect("written");
         for _ in 0..2 {
             let refused = Journal::open(config(written.dir.path())).map(|_| ());
-            let message = refused.expect_err("not known").to_string();
+            let message = refused.expect_err("an unsupported format").to_string();
             assert!(
                 message.contains(&format!("{what} is not known")),
                 "{message}"
             );
-            assert_eq!(std::fs::read(&path).expect("there"), bytes);
+            assert_eq!(std::fs::read(&path).expect("the file exists"), bytes);
         }
         let refused = super::super::inspect::read_file(&path)
             .map(|_| ())
-            .expect_err("not known");
+            .expect_err("an unsupported format");
         assert!(refused.to_string().contains(what), "{refused}");
     }
 }

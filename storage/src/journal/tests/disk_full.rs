@@ -1,4 +1,4 @@
-//! A full disk makes the journal wait; it loses nothing and goes on when there is room.
+//! On a full disk the journal waits, loses nothing, and resumes when there is space.
 
 use super::*;
 use crate::test_disk::SmallDisk;
@@ -13,7 +13,7 @@ fn a_full_disk_delays_what_is_submitted_and_loses_nothing() {
     let dir = disk.path().join("journal");
     let ballast = disk.path().join("ballast");
     let (journal, _) = open(&dir);
-    // Room for the first file and less than one more.
+    // Leave space for the first file and less than one more.
     std::fs::write(&ballast, vec![1; DISK - 2 * 64 * 1024]).expect("ballast");
     let durable = Arc::new(AtomicU64::new(0));
     for i in 0..100 {
@@ -25,11 +25,11 @@ fn a_full_disk_delays_what_is_submitted_and_loses_nothing() {
             })),
         );
     }
-    // The last quarter is for checkpoints.
+    // The last quarter of the file is reserved for checkpoints.
     until("the first file is full", || {
         journal.metrics().bytes >= 40 * 1024
     });
-    // Acknowledged is what fits; what is acknowledged is on the disk.
+    // Only the records that fit are acknowledged, and all of those are on disk.
     let acknowledged = durable.load(Ordering::Acquire) as usize;
     let copy = copy_dir(&dir);
     let (recovered, _) = recover(copy.path()).expect("the files are readable");
@@ -44,7 +44,7 @@ fn a_full_disk_delays_what_is_submitted_and_loses_nothing() {
     );
     assert!(journal.queued_bytes() > 0);
 
-    // A start on the full disk says what is wrong.
+    // Opening a new journal on the full disk reports the cause.
     let full = dir.with_file_name("full");
     match Journal::open(config(&full)) {
         Err(crate::error::StorageError::DiskFull { .. }) => {}
@@ -62,7 +62,7 @@ fn a_full_disk_delays_what_is_submitted_and_loses_nothing() {
     assert!(entries.iter().map(|e| e.index).eq(0..100));
 }
 
-/// A broker that stops does not wait for room, and what was not acknowledged may go.
+/// Shutdown does not wait for disk space, and may drop unacknowledged records.
 #[test]
 fn closing_on_a_full_disk_ends_and_keeps_what_is_durable() {
     const DISK: usize = 1024 * 1024;
@@ -89,7 +89,10 @@ fn closing_on_a_full_disk_ends_and_keeps_what_is_durable() {
         });
         if told_before {
             journal.end_when_full();
-            assert!(!journal.sync_barrier(), "nothing can be said of the rest");
+            assert!(
+                !journal.sync_barrier(),
+                "the remaining records are not known to be durable"
+            );
         }
         let (ended, end) = std::sync::mpsc::channel();
         let closing = journal.clone();
@@ -99,7 +102,7 @@ fn closing_on_a_full_disk_ends_and_keeps_what_is_durable() {
         });
         end.recv_timeout(std::time::Duration::from_secs(10))
             .expect("closed on a full disk");
-        // It takes nothing any more, and waits for nothing.
+        // The closed journal accepts nothing and does not block.
         assert!(!journal.sync_barrier());
         let copy = copy_dir(&dir);
         let (recovered, _) = recover(copy.path()).expect("the files are readable");

@@ -1,4 +1,4 @@
-//! Looking at the journal from outside finds what a start finds, and changes nothing.
+//! Inspecting the journal gives the same result as recovery, and changes nothing.
 
 use super::super::inspect::{files, read_file, state};
 use super::*;
@@ -13,11 +13,11 @@ fn a_look_finds_what_a_start_finds_and_changes_nothing() {
     journal.close();
     drop(journal);
     let copy = copy_dir(dir.path());
-    let file = files(copy.path()).expect("a folder").remove(0);
+    let file = files(copy.path()).expect("the directory").remove(0);
     let looked = read_file(&file).expect("a journal file");
     let records: usize = looked.batches.iter().map(|b| b.records.len()).sum();
     assert!(records >= 10, "{records}");
-    // Half of the last batch is lost.
+    // Tear the last batch.
     let last = looked.batches.last().expect("a batch");
     let mut bytes = std::fs::read(&file).expect("read");
     bytes[last.position as usize + 60] ^= 1;
@@ -27,12 +27,16 @@ fn a_look_finds_what_a_start_finds_and_changes_nothing() {
     assert_eq!(seen.recovered.damage, None);
     assert_eq!(seen.unfinished.len(), 1);
     assert_eq!(seen.unfinished[0].position, last.position);
-    assert_eq!(std::fs::read(&file).expect("read"), bytes, "it was changed");
+    assert_eq!(
+        std::fs::read(&file).expect("read"),
+        bytes,
+        "inspection changed the file"
+    );
     let (recovered, _) = recover(copy.path()).expect("readable");
     assert_eq!(recovered.groups, seen.recovered.groups);
     assert_ne!(
         std::fs::read(&file).expect("read"),
         bytes,
-        "nothing was cut"
+        "recovery truncated nothing"
     );
 }

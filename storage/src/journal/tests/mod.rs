@@ -1,4 +1,4 @@
-//! Tests of the journal against a model that keeps everything in memory.
+//! Tests of the journal against an in-memory model.
 
 mod backlog;
 mod crash;
@@ -61,7 +61,7 @@ fn vote(group: u64, vote: &[u8]) -> Record {
     }
 }
 
-/// Submits and waits until it is durable.
+/// Submits records and waits until they are durable.
 fn write(journal: &Journal, records: Vec<Record>) {
     let (done, durable) = std::sync::mpsc::channel();
     journal.submit(
@@ -75,11 +75,11 @@ fn write(journal: &Journal, records: Vec<Record>) {
         .expect("the submission becomes durable");
 }
 
-/// What the records mean, in the plainest way.
+/// The model: applies a record to the groups' state.
 fn apply(groups: &mut Groups, record: &Record) {
     match record.clone() {
         Record::Entry { group, entry } => groups.entry(group).or_default().entries.push(entry),
-        Record::Reference { .. } => unreachable!("written by the tests of references only"),
+        Record::Reference { .. } => unreachable!("only the reference tests write references"),
         Record::Vote { group, vote } => groups.entry(group).or_default().vote = Some(vote),
         Record::Truncate { group, after } => {
             let entries = &mut groups.entry(group).or_default().entries;
@@ -129,7 +129,7 @@ fn checkpoint_of(id: GroupId, group: &RecoveredGroup, covered: usize, state: &[u
     records
 }
 
-/// Everything but `committed`, which is a hint that a checkpoint may forget.
+/// Clears `committed`, a hint that a checkpoint may drop.
 fn without_hints(groups: &Groups) -> Groups {
     let mut groups = groups.clone();
     for group in groups.values_mut() {
@@ -138,12 +138,12 @@ fn without_hints(groups: &Groups) -> Groups {
     groups
 }
 
-/// Copies a folder as a crash would leave it; begins again when a file changes its name meanwhile.
+/// Copies a directory as a crash would leave it. Restarts if a file is renamed during the copy.
 fn copy_dir(from: &Path) -> TempDir {
     loop {
         let to = scratch();
         let paths = std::fs::read_dir(from)
-            .expect("the folder")
+            .expect("the directory")
             .map(|entry| entry.expect("an entry").path());
         let copied = paths.into_iter().try_for_each(|path| {
             let name = path.file_name().expect("a name");
@@ -159,7 +159,7 @@ fn copy_dir(from: &Path) -> TempDir {
 fn until(what: &str, mut condition: impl FnMut() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(20);
     while !condition() {
-        assert!(Instant::now() < deadline, "in vain: {what}");
+        assert!(Instant::now() < deadline, "timed out waiting for: {what}");
         std::thread::yield_now();
     }
 }
@@ -177,7 +177,7 @@ fn a_closed_journal_takes_nothing_more_and_blocks_nobody() {
             let _ = done.send(());
         })),
     );
-    // The completion neither runs nor stays behind.
+    // The completion is dropped without running.
     assert_eq!(
         durable.recv_timeout(Duration::from_secs(10)),
         Err(std::sync::mpsc::RecvTimeoutError::Disconnected)
@@ -209,10 +209,10 @@ fn a_single_record_may_be_larger_than_a_file() {
     again.close();
 }
 
-/// On a real file system, where direct I/O insists on alignment.
+/// Uses a real file system, where direct I/O requires alignment.
 #[test]
 fn direct_writes_of_any_size_come_back() {
-    let dir = tempfile::tempdir().expect("a temporary folder");
+    let dir = tempfile::tempdir().expect("a temp dir");
     let config = JournalConfig {
         direct_io: true,
         ..config(dir.path())
@@ -235,7 +235,7 @@ fn direct_writes_of_any_size_come_back() {
 
 #[test]
 fn a_file_that_ends_within_a_block_is_written_directly_up_to_there() {
-    let dir = tempfile::tempdir().expect("a temporary folder");
+    let dir = tempfile::tempdir().expect("a temp dir");
     let config = JournalConfig {
         direct_io: true,
         file_bytes: FILE_BYTES + 100,

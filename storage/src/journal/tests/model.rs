@@ -1,4 +1,5 @@
-//! Any sequence of records, any batches, any restarts: what comes back is what went in.
+//! Property test: for any sequence of records, batches and restarts, recovery returns what was
+//! written.
 
 use super::*;
 use proptest::prelude::*;
@@ -14,12 +15,12 @@ pub enum Step {
         group: u64,
         vote: u8,
     },
-    /// Keeps this part of 256 of the entries.
+    /// Keeps `keep`/255 of the entries.
     Truncate {
         group: u64,
         keep: u8,
     },
-    /// Covers this part of 256 of the entries.
+    /// Covers `covered`/255 of the entries.
     Checkpoint {
         group: u64,
         covered: u8,
@@ -32,7 +33,7 @@ pub enum Step {
     Remove {
         group: u64,
     },
-    /// Hands what was collected to the journal.
+    /// Submits the collected records to the journal.
     Submit,
     Reopen,
 }
@@ -111,7 +112,7 @@ pub fn records_of(step: &Step, groups: &Groups) -> Vec<Record> {
     }
 }
 
-/// Each change is a submission of its own, as those of groups are.
+/// Submits each change separately, as Raft groups do.
 fn submit(journal: &Journal, collected: &mut Vec<Vec<Record>>) {
     for records in collected.drain(..) {
         journal.submit(records, None);

@@ -1,14 +1,14 @@
-//! Full files are checkpointed away and used again.
+//! Full files are released by checkpoints and reused.
 
 use super::*;
 use crate::test_disk::SmallDisk;
 use parking_lot::Condvar;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-/// Files a journal at rest may hold: the one being written, the next one, and spares.
+/// Maximum files of an idle journal: the active file, the next one, and the spares.
 const FILES_MAX: usize = 2 + FILES_APART_MAX as usize;
 
-/// Stands for the groups: their state and their submissions share one lock.
+/// Stands in for the Raft groups, whose state and submissions share one lock.
 #[derive(Default)]
 struct Broker {
     groups: Mutex<Groups>,
@@ -16,7 +16,7 @@ struct Broker {
     held: Mutex<bool>,
     held_changed: Condvar,
     waiting: AtomicBool,
-    /// While set, checkpoints say that a group is missing from them.
+    /// While set, checkpoints report that they skipped a group.
     incomplete: AtomicBool,
     bytes_apart: AtomicU64,
     checkpoints: AtomicU64,
@@ -102,13 +102,13 @@ fn recovered_from(dir: &Path) -> Groups {
     without_hints(&recovered.groups)
 }
 
-/// Waits until no file is left that the checkpoint has made superfluous.
+/// Waits until all files that the checkpoint made obsolete are gone.
 fn until_recycled(journal: &Journal, dir: &Path) {
     until("one file is in use", || {
-        journal.metrics().files == 1 && list(dir).expect("the folder").len() <= 2
+        journal.metrics().files == 1 && list(dir).expect("the directory").len() <= 2
     });
-    until("the superfluous files are gone", || {
-        std::fs::read_dir(dir).expect("the folder").count() <= FILES_MAX
+    until("the obsolete files are gone", || {
+        std::fs::read_dir(dir).expect("the directory").count() <= FILES_MAX
     });
 }
 
@@ -122,7 +122,7 @@ fn ends(groups: &Groups) -> Vec<(GroupId, Option<u64>)> {
 }
 
 fn newest(dir: &Path) -> u64 {
-    list(dir).expect("the folder").last().expect("a file").0
+    list(dir).expect("the directory").last().expect("a file").0
 }
 
 #[test]
@@ -181,14 +181,14 @@ fn a_crash_around_a_checkpoint_loses_nothing() {
     journal.close();
     assert_eq!(recovered_from(dir.path()), broker.expected());
 
-    // After the checkpoint, while the old files go one by one, oldest first.
+    // After the checkpoint, while the old files are deleted one by one, oldest first.
     let left: Vec<u64> = list(dir.path())
-        .expect("the folder")
+        .expect("the directory")
         .iter()
         .map(|f| f.0)
         .collect();
     let old: Vec<(u64, PathBuf)> = list(before.path())
-        .expect("the folder")
+        .expect("the directory")
         .into_iter()
         .filter(|(sequence, _)| !left.contains(sequence))
         .collect();
@@ -207,7 +207,7 @@ fn a_crash_around_a_checkpoint_loses_nothing() {
     }
 }
 
-/// A group that was left out of a checkpoint may need any of the files before it.
+/// A group that a checkpoint skipped may need any of the earlier files.
 #[test]
 fn an_incomplete_checkpoint_gives_up_no_file() {
     let dir = scratch();
@@ -222,7 +222,7 @@ fn an_incomplete_checkpoint_gives_up_no_file() {
         }
     };
     fill(6);
-    // A checkpoint under way is in the model only, but it moves no end.
+    // An in-flight checkpoint is only in the model, but it does not change any log end.
     assert_eq!(ends(&recovered_from(dir.path())), ends(&broker.expected()));
     broker.incomplete.store(false, Ordering::Release);
     let mut i = 0;
@@ -244,11 +244,11 @@ fn a_lost_beginning_is_damage_when_no_checkpoint_makes_up_for_it() {
         write(&journal, vec![entry(1, i, vec![1; 1500])]);
     }
     journal.close();
-    let files = list(dir.path()).expect("the folder");
+    let files = list(dir.path()).expect("the directory");
     assert!(files.len() > 2);
     std::fs::remove_file(&files[0].1).expect("removed");
     let (recovered, _) = recover(dir.path()).expect("the files are readable");
-    let damage = recovered.damage.expect("damage");
+    let damage = recovered.damage.expect("corruption");
     assert!(
         damage
             .file
@@ -257,8 +257,8 @@ fn a_lost_beginning_is_damage_when_no_checkpoint_makes_up_for_it() {
     assert!(damage.reason.contains("group 1"), "{damage}");
 }
 
-/// A writer that overtakes the thread that prepares files must not use them out of order, and
-/// closing in the middle of a checkpoint must keep what the checkpoint would have covered.
+/// A writer that overtakes the file preparation thread must not use files out of order, and closing
+/// during a checkpoint must keep the records that it would have covered.
 #[test]
 fn a_fast_writer_and_slow_checkpoints_keep_the_order_of_files() {
     for _ in 0..10 {
@@ -270,13 +270,12 @@ fn a_fast_writer_and_slow_checkpoints_keep_the_order_of_files() {
         journal.close();
         let (recovered, _) = recover(dir.path()).expect("the files are readable");
         assert_eq!(recovered.damage, None);
-        // A checkpoint that came too late is in the model only, but it moves no end.
+        // A checkpoint that came too late is only in the model, but it does not change any log end.
         assert_eq!(ends(&recovered.groups), ends(&broker.expected()));
     }
 }
 
-/// Each start begins a new file: many starts must not fill the disk with files that are hardly
-/// used.
+/// Each startup begins a new file, so many restarts must not fill the disk with barely used files.
 #[test]
 fn many_starts_do_not_gather_files() {
     let dir = scratch();
@@ -292,11 +291,13 @@ fn many_starts_do_not_gather_files() {
         assert_eq!(recovered.damage, None);
         assert_eq!(ends(&recovered.groups), ends(&broker.expected()));
     }
-    let files = std::fs::read_dir(dir.path()).expect("the folder").count();
+    let files = std::fs::read_dir(dir.path())
+        .expect("the directory")
+        .count();
     assert!(files <= FILES_MAX, "{files} files");
 }
 
-/// Where there are many groups a checkpoint costs much, and comes less often.
+/// With many groups a checkpoint is expensive, and runs less often.
 #[test]
 fn checkpoints_are_as_far_apart_as_they_should_be() {
     for (bytes_apart, full) in [(0, 1), (FILE_BYTES + 1, 2), (u64::MAX, FILES_APART_MAX)] {
@@ -312,7 +313,7 @@ fn checkpoints_are_as_far_apart_as_they_should_be() {
             journal.sync_barrier();
             std::thread::sleep(Duration::from_millis(2));
         }
-        // The last look may have come before the file was full.
+        // The last check may have come before the file was full.
         assert!((full - 1..=full).contains(&most), "{most} of {full}");
         broker.hold(false);
         until_recycled(&journal, dir.path());
@@ -322,8 +323,8 @@ fn checkpoints_are_as_far_apart_as_they_should_be() {
     }
 }
 
-/// What would be due later is due at once when there is no room for another file: in the end none
-/// could be written.
+/// If there is no space for another file, the checkpoint runs immediately, because later it could
+/// not be written.
 #[test]
 fn a_checkpoint_comes_early_when_the_disk_is_full() {
     const DISK: u64 = 1024 * 1024;
@@ -333,14 +334,14 @@ fn a_checkpoint_comes_early_when_the_disk_is_full() {
     let dir = disk.path().join("journal");
     let (journal, broker) = start(&dir);
     broker.bytes_apart.store(u64::MAX, Ordering::Release);
-    // Room for three files, and less than one more.
+    // Leave space for three files and less than one more.
     let ballast = vec![1; (DISK - 4 * FILE_BYTES) as usize];
     std::fs::write(disk.path().join("ballast"), ballast).expect("ballast");
     for _ in 0..12 {
         let first = newest(&dir);
         while newest(&dir) == first {
             broker.append(&journal, 1, 1500);
-            until("there is room", || journal.queued_bytes() == 0);
+            until("there is disk space", || journal.queued_bytes() == 0);
         }
     }
     assert!(broker.checkpoints.load(Ordering::Acquire) > 2);

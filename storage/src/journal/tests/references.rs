@@ -1,4 +1,4 @@
-//! Entries whose bodies lie in segments.
+//! Entries whose bodies are stored in segments.
 
 use super::*;
 use crate::batch::samples::Sample;
@@ -8,7 +8,7 @@ use crate::test_disk::SmallDisk;
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// A segment that is there already.
+/// A segment that is already written. Counts its syncs.
 struct File(AtomicUsize);
 
 impl Elsewhere for File {
@@ -22,8 +22,8 @@ impl Elsewhere for File {
     }
 }
 
-/// `count` entries from index 0 on, their batches one after another in a file `segment` of the data
-/// folder.
+/// `count` entries from index 0 on, with their batches stored consecutively in a file `segment`
+/// under the data directory.
 fn written(data_dir: &Path, count: u64) -> (Vec<Record>, Vec<Bytes>) {
     let mut bytes = Vec::new();
     let mut records = Vec::new();
@@ -36,21 +36,21 @@ fn written(data_dir: &Path, count: u64) -> (Vec<Record>, Vec<Bytes>) {
             kind: 2,
             segment: "topic-0/segment".into(),
             position: bytes.len() as u64,
-            head: batch[..21].try_into().expect("a head"),
+            head: batch[..21].try_into().expect("a header"),
         };
         assert_eq!(reference.body_bytes(), batch.len() as u64);
         records.push(Record::Reference {
             group: GroupId(1),
             entry: reference,
         });
-        // As it is in a segment: with another offset and epoch.
+        // As stored in a segment: with a different offset and epoch.
         let mut placed = batch.to_vec();
         placed[..8].copy_from_slice(&(77 + index).to_be_bytes());
         placed[12..16].copy_from_slice(&5_u32.to_be_bytes());
         bytes.extend(placed);
         bodies.push(batch);
     }
-    std::fs::create_dir_all(data_dir.join("topic-0")).expect("a folder");
+    std::fs::create_dir_all(data_dir.join("topic-0")).expect("a directory");
     std::fs::write(data_dir.join("topic-0/segment"), bytes).expect("a segment");
     (records, bodies)
 }
@@ -68,14 +68,16 @@ fn bodies_come_back_from_segments_and_are_needed_there_no_more() {
         let (done, file_then) = (done.clone(), file.clone());
         let completion = move || {
             done.send((n, file_then.0.load(Ordering::Acquire)))
-                .expect("heard")
+                .expect("the receiver is alive")
         };
         journal.submit_after(file.clone(), records, Some(Box::new(completion)));
     }
-    // What follows waits for them.
+    // A later submission of the group waits for them.
     journal.submit(
         vec![vote(1, b"later")],
-        Some(Box::new(move || done.send((2, 1)).expect("heard"))),
+        Some(Box::new(move || {
+            done.send((2, 1)).expect("the receiver is alive")
+        })),
     );
     let order: Vec<(usize, usize)> = durable.iter().collect();
     assert_eq!(order.iter().map(|o| o.0).collect::<Vec<_>>(), [0, 1, 2]);
@@ -103,7 +105,7 @@ fn bodies_come_back_from_segments_and_are_needed_there_no_more() {
         assert_eq!(group.vote.as_deref(), Some(&b"later"[..]));
         assert_eq!(recovered.elsewhere.len(), usize::from(there));
         journal.close();
-        // Opening the partition may cut it.
+        // Opening the partition may truncate the segment.
         let _ = std::fs::remove_file(dir.path().join("topic-0/segment"));
     }
 }
@@ -132,17 +134,17 @@ fn a_body_that_is_not_what_was_synced_is_damage() {
     assert_eq!(damage(Some(whole.clone())), None);
     let mut flipped = whole.clone();
     flipped[second + 200] ^= 4;
-    let (file, position, reason) = damage(Some(flipped)).expect("noticed");
+    let (file, position, reason) = damage(Some(flipped)).expect("corruption is detected");
     assert_eq!((file, position), (segment.clone(), second as u64));
     assert!(
         reason.contains("entry 1 of group 1") && reason.contains("checksum"),
         "{reason}"
     );
-    let (.., reason) = damage(Some(whole[..second + 30].to_vec())).expect("noticed");
+    let (.., reason) = damage(Some(whole[..second + 30].to_vec())).expect("corruption is detected");
     assert!(reason.contains("entry 1 of group 1"), "{reason}");
-    let (.., reason) = damage(None).expect("noticed");
+    let (.., reason) = damage(None).expect("corruption is detected");
     assert!(reason.contains("entry 0 of group 1"), "{reason}");
-    // A later checkpoint stands for them all.
+    // A later checkpoint supersedes all the references.
     std::fs::write(&segment, b"another").expect("written");
     let (journal, _) = Journal::open(config(&journal_dir)).expect("it opens");
     let checkpoint = Record::Checkpoint {
@@ -155,7 +157,11 @@ fn a_body_that_is_not_what_was_synced_is_damage() {
     journal.close();
     let state = crate::journal::inspect::state(&journal_dir).expect("readable");
     assert_eq!(state.recovered.damage, None);
-    assert_eq!(state.referred.len(), 0, "damage there is damage");
+    assert_eq!(
+        state.referred.len(),
+        0,
+        "the checkpoint supersedes all references"
+    );
 }
 
 #[test]
@@ -173,7 +179,7 @@ fn a_start_on_a_full_disk_says_so_and_loses_nothing() {
     journal.close();
     let used: u64 = [&journal_dir, &disk.path().join("topic-0")]
         .iter()
-        .flat_map(|dir| std::fs::read_dir(dir).expect("a folder"))
+        .flat_map(|dir| std::fs::read_dir(dir).expect("a directory"))
         .map(|f| f.expect("an entry").metadata().expect("a size").len())
         .sum();
     let ballast = disk.path().join("ballast");
@@ -190,12 +196,12 @@ fn a_start_on_a_full_disk_says_so_and_loses_nothing() {
     journal.close();
 }
 
-/// What of some files is being synced.
+/// Tracks the bytes being synced across files.
 #[derive(Default)]
 struct UnderWay {
     bytes: AtomicUsize,
     most: AtomicUsize,
-    /// The largest part.
+    /// The largest single sync.
     part: AtomicUsize,
 }
 
@@ -240,7 +246,7 @@ fn a_disk_is_given_little_at_a_time() {
             let group = GroupId(group);
             let file = Arc::new(Large(group.0 as usize, under_way.clone()));
             let done = done.clone();
-            let completion = move || done.send((group, index)).expect("heard");
+            let completion = move || done.send((group, index)).expect("the receiver is alive");
             let records = vec![Record::Reference { group, entry }];
             journal.submit_after(file, records, Some(Box::new(completion)));
         }
@@ -257,7 +263,7 @@ fn a_disk_is_given_little_at_a_time() {
     journal.close();
 }
 
-/// Its sync ends when the gate is open.
+/// A file whose sync blocks until the gate opens.
 struct Gated {
     begun: std::sync::mpsc::Sender<()>,
     gate: Arc<parking_lot::RwLock<()>>,

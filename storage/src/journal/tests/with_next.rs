@@ -1,4 +1,4 @@
-//! Records that are not worth a sync of their own.
+//! Deferred records, which are not worth their own sync.
 
 use super::*;
 use crate::journal::WAITING_BYTES_MAX;
@@ -9,7 +9,7 @@ fn they_share_the_sync_of_what_comes_next() {
     let (journal, _) = open(dir.path());
     for group in 0..200 {
         journal.submit_with_next(vec![vote(group, b"later")], None);
-        // The journal's thread would have time for each.
+        // Give the writer thread time to sync each one separately.
         std::thread::sleep(Duration::from_micros(100));
     }
     write(&journal, vec![vote(0, b"at once")]);
@@ -41,7 +41,7 @@ fn not_much_of_them_waits() {
     let dir = scratch();
     let (journal, _) = open(dir.path());
     let (done, durable) = std::sync::mpsc::channel();
-    let done = Box::new(move || done.send(()).expect("it is waited for"));
+    let done = Box::new(move || done.send(()).expect("the receiver is alive"));
     journal.submit_with_next(vec![vote(1, b"first")], Some(done));
     for index in 0..WAITING_BYTES_MAX / 1024 {
         journal.submit_with_next(vec![entry(2, index, vec![7; 1024])], None);
