@@ -1,4 +1,4 @@
-//! `tidelog acl`: who may do what, typed as options ([`rights`]).
+//! `tidelog acl`: manages and tests ACLs, which are specified with the options in [`rights`].
 
 mod missing;
 mod rights;
@@ -33,10 +33,10 @@ pub struct Acl {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// List rules: all, those for a user, or those that count for a thing
+    /// List ACLs, optionally only those for a user or those that match a resource
     #[command(after_help = "Examples:\n  tidelog acl list\n  tidelog acl list --topic orders")]
     List(List),
-    /// Allow something, or forbid it
+    /// Add allow or deny ACLs
     #[command(
         after_help = "Examples:\n  tidelog acl add --user ann --topic orders --read --write\n  \
                       tidelog acl add --user app --consumer --topic 'orders-*' --group shop\n  \
@@ -44,18 +44,19 @@ enum Command {
                       tidelog acl add --user '*' --topic secret --all --deny"
     )]
     Add(Box<Add>),
-    /// Remove rules
+    /// Remove ACLs
     ///
-    /// Those that `acl add` makes with the same options, whatever their host unless one is given;
-    /// without a right, all about the things named; without a thing, all for the user.
+    /// Removes the ACLs that `acl add` would create with the same options, for any host unless
+    /// --host is given. Without an operation, removes all ACLs for the named resources. Without a
+    /// resource, removes all ACLs for the user.
     #[command(
         after_help = "Examples:\n  tidelog acl remove --user ann --topic orders --write\n  \
                       tidelog acl remove --user ann"
     )]
     Remove(Box<Remove>),
-    /// Say whether a user may do something, and which rule decides
+    /// Test whether a user is authorized for an operation, and show the deciding ACL
     ///
-    /// Fails when it may not.
+    /// Exits with an error if the operation is denied.
     #[command(
         after_help = "Example:\n  tidelog acl test --user ann --topic orders --write --host 10.0.0.7"
     )]
@@ -64,7 +65,7 @@ enum Command {
 
 #[derive(Debug, Args)]
 struct List {
-    /// Only rules for this user
+    /// Only ACLs for this user
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
     #[command(flatten)]
@@ -73,15 +74,15 @@ struct List {
 
 #[derive(Debug, Args)]
 struct Add {
-    /// Who; '*' is everybody. Of a certificate it is the whole name, as the broker's log shows it.
-    /// May be given several times
+    /// User name, or '*' for everyone. For a certificate, the full distinguished name as shown in
+    /// the broker log. Can be repeated
     #[arg(long, required = true, value_name = "NAME")]
     user: Vec<String>,
-    /// Only from this IP address, or from this network such as 10.0.0.0/8, which Apache Kafka knows
-    /// since 4.4; may be given several times
+    /// Restrict to this IP address, or to a network such as 10.0.0.0/8 (Apache Kafka supports
+    /// networks since 4.4). Can be repeated
     #[arg(long, value_name = "IP", value_parser = host)]
     host: Vec<String>,
-    /// Forbid it, whatever other rules allow
+    /// Add deny ACLs, which take precedence over allow ACLs
     #[arg(long)]
     deny: bool,
     #[command(flatten)]
@@ -94,13 +95,13 @@ struct Add {
 
 #[derive(Debug, Args)]
 struct Remove {
-    /// Whose rules; may be given several times
+    /// Only ACLs for this user. Can be repeated
     #[arg(long, value_name = "NAME")]
     user: Vec<String>,
-    /// Only rules for exactly this IP address or network; '*' are those for everywhere
+    /// Only ACLs for exactly this IP address or network; '*' selects those for any host
     #[arg(long, value_name = "IP", value_parser = host)]
     host: Option<String>,
-    /// Only rules that forbid
+    /// Only deny ACLs
     #[arg(long)]
     deny: bool,
     #[command(flatten)]
@@ -113,10 +114,10 @@ struct Remove {
 
 #[derive(Debug, Args)]
 struct Test {
-    /// Who
+    /// User to test
     #[arg(long, value_name = "NAME")]
     user: String,
-    /// From which IP address; without it rules for some addresses do not count
+    /// Client IP address; without it, host-specific ACLs are ignored
     #[arg(long, value_name = "IP")]
     host: Option<IpAddr>,
     #[command(flatten)]
@@ -129,7 +130,7 @@ struct Test {
 
 impl Acl {
     /// # Errors
-    /// When the cluster refuses, or what is tested is not allowed.
+    /// Fails if the cluster rejects the request or the tested operation is denied.
     pub fn run(self) -> Result<()> {
         self.target
             .administer(async |admin, json| match self.command {
@@ -141,12 +142,12 @@ impl Acl {
     }
 }
 
-/// As Kafka has it; `User:` may be typed, too.
+/// The Kafka principal for a user name, which may already start with `User:`.
 fn principal(name: &str) -> String {
     format!("User:{}", user(name))
 }
 
-/// A rule for scripts.
+/// An ACL as JSON.
 fn object(rule: &Rule) -> Value {
     json!({
         "user": user(&rule.principal), "host": rule.host, "allows": !rule.denies,
@@ -155,7 +156,7 @@ fn object(rule: &Rule) -> Value {
     })
 }
 
-/// Prints rules with what was done to them: a sentence each, or an object.
+/// Prints ACLs with the action taken, each as a sentence or a JSON object.
 fn done(rules: &[Rule], action: &str, json: bool) -> Result<()> {
     let mut out = std::io::stdout().lock();
     for rule in rules {
@@ -191,14 +192,15 @@ impl List {
         rules.dedup();
         print(&rules, json)?;
         for rule in rules.iter().filter(|rule| warnings::is_for_nothing(rule)) {
-            let star = "is for names that begin with a star; '*' without --prefix is for all";
+            let star = "only matches names that start with an asterisk; use '*' without --prefix to \
+                 match all names";
             eprintln!("tidelog: {:?} {star}", sentence(rule));
         }
         Ok(())
     }
 }
 
-/// What one user may do to one thing is one row.
+/// Prints ACLs. The table has one row for all operations of one user on one resource.
 fn print(rules: &[Rule], json: bool) -> Result<()> {
     let mut out = std::io::stdout().lock();
     if json {
@@ -213,7 +215,14 @@ fn print(rules: &[Rule], json: bool) -> Result<()> {
         let row = rows.entry((whose, rule.denies)).or_default();
         row.push(option(rule.operation));
     }
-    let mut table = Table::new(["USER", "RULE", "MAY", "KIND", "NAME", "HOST"]);
+    let mut table = Table::new([
+        "USER",
+        "PERMISSION",
+        "OPERATIONS",
+        "RESOURCE",
+        "NAME",
+        "HOST",
+    ]);
     for (((principal, kind, pattern, host), denies), operations) in rows {
         table.row([
             plain(user(principal)),
@@ -255,7 +264,7 @@ impl Add {
 }
 
 impl Remove {
-    /// One for each user and right.
+    /// One filter for each user and permission.
     fn filters(&self) -> Result<Vec<RuleFilter>> {
         let things = self.things.all()?;
         let sets = &self.sets;
@@ -269,7 +278,7 @@ impl Remove {
         }
         if about.is_empty() {
             if self.user.is_empty() {
-                bail!("which rules? Give --user NAME, or a thing such as --topic NAME");
+                bail!("no ACLs selected; specify --user NAME or a resource such as --topic NAME");
             }
             about.push((None, None));
         }
@@ -282,7 +291,7 @@ impl Remove {
                 filter.principal = user.clone();
                 filter.host = self.host.clone();
                 filter.operation = *operation;
-                // Whoever takes a right away does not mean to take back that it is forbidden.
+                // Revoking a permission must not also remove a deny ACL for it.
                 filter.denies = (self.deny || some_right).then_some(self.deny);
                 if let Some((kind, pattern)) = thing {
                     filter.kind = Some(*kind);
@@ -297,7 +306,7 @@ impl Remove {
     async fn run(self, admin: &Admin, json: bool) -> Result<()> {
         let removed = admin.delete_rules(&self.filters()?).await?;
         if removed.is_empty() {
-            bail!("there is no such rule; `tidelog acl list` shows those there are");
+            bail!("no matching ACL found; `tidelog acl list` shows the existing ACLs");
         }
         done(&removed, "removed", json)
     }
@@ -308,7 +317,7 @@ impl Test {
         let things = self.things.all()?;
         if let Some((kind, pattern)) = things.iter().find(|(_, p)| names(p).ends_with('*')) {
             bail!(
-                "{} is more than one name; give the one that it is to be tested for",
+                "{} matches more than one name; specify a single name to test",
                 words::thing(*kind, pattern)
             );
         }
@@ -346,7 +355,7 @@ impl Test {
                 writeln!(out, "{line}")?;
             } else {
                 let answer = if is_allowed { "yes" } else { "no" };
-                let told = format!("{answer}: {}, as {because}", sentence(&rule));
+                let told = format!("{answer}: {}, because {because}", sentence(&rule));
                 writeln!(out, "{}", plain(&told))?;
             }
         }
@@ -354,7 +363,7 @@ impl Test {
             eprintln!("tidelog: {unknown}");
         }
         if !refused.is_empty() {
-            bail!("not allowed; what changes that: {}", refused.join(", "));
+            bail!("not allowed; to allow it, run {}", refused.join(", "));
         }
         Ok(())
     }
@@ -388,7 +397,7 @@ mod tests {
         assert_eq!((&one[0].principal, one[0].operation), (&None, None));
         let given = filters("--user a --topic t --read --write").unwrap();
         let denies: Vec<_> = given.iter().map(|f| f.denies).collect();
-        assert_eq!(denies, [Some(false); 2], "what is forbidden stays so");
+        assert_eq!(denies, [Some(false); 2], "deny ACLs are kept");
         let denied = filters("--user a --topic t --read --deny --host 10.0.0.0/8").unwrap();
         assert_eq!(denied[0].denies, Some(true));
         assert_eq!(denied[0].host.as_deref(), Some("10.0.0.0/8"));

@@ -1,39 +1,39 @@
-//! Times and sizes as options take them: a plain number counts what the option says, and any unit
-//! may stand behind it.
+//! Parses durations and sizes in options. A plain number is in the option's own unit; a suffix
+//! selects another unit.
 
 use tidelog_amounts::plain_number;
 
-/// Seconds.
+/// Parses a duration in seconds.
 ///
 /// # Errors
-/// When the text is no whole number of them.
+/// Fails if the text is not a whole number of seconds.
 pub fn seconds(text: &str) -> Result<u64, String> {
     number(".seconds", text).map_err(|error| format!("{error}, such as 90 or 5m"))
 }
 
-/// Seconds, of which there is to be one at least.
+/// Parses a duration of at least one second.
 ///
 /// # Errors
-/// When the text is no whole number of them, or none.
+/// Fails if the text is not a positive whole number of seconds.
 pub fn some_seconds(text: &str) -> Result<u64, String> {
     match seconds(text)? {
-        0 => Err("must be 1 at least".to_owned()),
+        0 => Err("must be at least 1".to_owned()),
         seconds => Ok(seconds),
     }
 }
 
-/// Milliseconds.
+/// Parses a duration in milliseconds.
 ///
 /// # Errors
-/// When the text is no whole number of them.
+/// Fails if the text is not a whole number of milliseconds.
 pub fn milliseconds(text: &str) -> Result<u64, String> {
     number(".ms", text).map_err(|error| format!("{error}, such as 500 or 5s"))
 }
 
-/// How long a record's value may be made.
+/// Parses the size of a generated record value.
 ///
 /// # Errors
-/// When the text is no such size.
+/// Fails if the text is not a size from 1 to 999999 bytes.
 pub fn record_bytes(text: &str) -> Result<u32, String> {
     let bytes = number(".bytes", text).map_err(|error| format!("{error}, such as 1024 or 1KiB"))?;
     let bytes = u32::try_from(bytes)
@@ -42,12 +42,12 @@ pub fn record_bytes(text: &str) -> Result<u32, String> {
     bytes.ok_or_else(|| "must be from 1 to 999999 bytes".to_owned())
 }
 
-/// `unit` is what the names of settings end in that count the same.
+/// `unit` is the suffix of setting names with the same unit, such as `.ms`.
 fn number(unit: &str, text: &str) -> Result<u64, String> {
     let with_unit = plain_number(unit, text).ok().flatten();
     let number = with_unit.or_else(|| text.parse().ok());
     let number = number.and_then(|number| u64::try_from(number).ok());
-    number.ok_or_else(|| "must be a whole number, or one with a unit".to_owned())
+    number.ok_or_else(|| "must be a whole number or a number with a unit".to_owned())
 }
 
 #[cfg(test)]

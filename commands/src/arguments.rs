@@ -1,9 +1,8 @@
-//! Options before the command, as in `tidelog -b kafka-1 topic list`: they belong behind it.
+//! Moves options that precede the command, as in `tidelog -b kafka-1 topic list`, to after it.
 
 use std::ffi::OsStr;
 
-/// Those that say which cluster is meant, how to reach it and how to print, which all commands
-/// share that talk to one.
+/// The connection and output options shared by all commands that talk to a cluster.
 const SHARED: [&str; 16] = [
     "--bootstrap",
     "--profile",
@@ -22,13 +21,13 @@ const SHARED: [&str; 16] = [
     "--sasl-secret-file",
     "--sasl-scope",
 ];
-/// The same without a value.
+/// Shared options that take no value.
 const SHARED_FLAGS: [&str; 3] = ["--json", "--tls", "--tls-any-host"];
 const SHARED_SHORT: &str = "-b";
 /// An option of `tidelog` itself that takes a value.
 const OWN: &str = "--color";
 
-/// The words of a command line, with shared options from before the command right behind it.
+/// Returns the arguments with any leading shared options moved to directly after the command.
 pub fn in_order<T: AsRef<OsStr>>(words: impl IntoIterator<Item = T>) -> Vec<T> {
     let mut words = words.into_iter();
     let mut ordered: Vec<T> = words.next().into_iter().collect();

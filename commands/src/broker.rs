@@ -29,62 +29,63 @@ pub struct Broker {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Show the brokers of the cluster
+    /// List the brokers of the cluster
     #[command(after_help = "Example:\n  tidelog broker list --output json")]
     List,
-    /// Show what a broker is set to, or what holds for all brokers without their own
+    /// Show a broker's settings, or the cluster-wide defaults
     #[command(
         after_help = "Examples:\n  tidelog broker describe 1 --all\n  tidelog broker describe all"
     )]
     Describe {
-        /// The broker's id, or all
+        /// Broker id, or `all` for the cluster-wide defaults
         #[arg(value_parser = which)]
         id: Which,
-        /// Also what is left at its default
+        /// Include settings that have their default value
         #[arg(long)]
         all: bool,
     },
-    /// Show the replicas on a broker's disk, and the bytes they take
+    /// Show the replicas on a broker's disk and their sizes
     #[command(after_help = "Example:\n  tidelog broker disk 1")]
     Disk { id: i32 },
-    /// Move all leadership away from a broker and keep it away, for a restart; or let it come back
+    /// Turn maintenance mode on or off; it moves all leadership off a broker, for example before a
+    /// restart
     #[command(after_help = "Example:\n  tidelog broker maintenance 1 on")]
     Maintenance {
         id: i32,
-        /// Whether leadership is kept away
+        /// Whether to enter or leave maintenance mode
         switch: maintenance::Switch,
-        /// How many seconds the leaders may take to move
+        /// Seconds to wait for leadership to move
         #[arg(long, default_value_t = 60, value_name = "SECONDS", value_parser = amounts::seconds)]
         wait: u64,
     },
-    /// Move everything a broker holds to the others, so that it can be taken out of the cluster
+    /// Move all replicas off a broker so that it can be removed from the cluster
     #[command(after_help = "Examples:\n  tidelog broker decommission 3\n  \
                       tidelog broker decommission 3 --cancel")]
     Decommission(decommission::Decommission),
-    /// Change settings of a running broker, or those that hold for all brokers without their own
+    /// Change the settings of a running broker, or the cluster-wide defaults
     #[command(
         after_help = "Examples:\n  tidelog broker alter 1 --set message.max.bytes=2097152\n  \
                       tidelog broker alter all --set replication.throttled.rate=50000000"
     )]
     Alter {
-        /// The broker's id, or all
+        /// Broker id, or `all` for the cluster-wide defaults
         #[arg(value_parser = which)]
         id: Which,
         #[command(flatten)]
         changes: Changes,
     },
-    /// Show which versions of each API a broker speaks
+    /// Show the API versions that a broker supports
     #[command(after_help = "Example:\n  tidelog broker versions 1")]
     Versions { id: i32 },
-    /// Forget a broker that was lost, or is no longer wanted; its replicas must be moved away first
+    /// Remove a lost or retired broker from the cluster; its replicas must be moved first
     ///
-    /// A broker of Tidelog that runs then ends, and its id is never taken again: start it anew with
-    /// an empty folder and another id.
+    /// A running Tidelog broker shuts down when it is unregistered, and its id can never be reused.
+    /// To add the machine again, start it with an empty data directory and a new id.
     #[command(after_help = "Example:\n  tidelog broker unregister 3")]
     Unregister { id: i32 },
 }
 
-/// One broker, or the defaults of all.
+/// One broker, or the cluster-wide defaults.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Which {
     One(i32),
@@ -97,11 +98,12 @@ fn which(text: &str) -> Result<Which, String> {
     }
     let id = text.parse().ok().filter(|&id: &i32| id >= 0);
     id.map(Which::One)
-        .ok_or_else(|| "is neither the id of a broker nor all".to_owned())
+        .ok_or_else(|| "must be a broker id or `all`".to_owned())
 }
 
 impl Which {
-    /// A broker answers for itself: one that is away would only be waited for.
+    /// Checks that the broker is up: only it can serve its settings, so a request would otherwise
+    /// time out.
     async fn resource(self, admin: &Admin) -> Result<ConfigResource> {
         match self {
             Which::One(id) => {
@@ -144,11 +146,14 @@ impl Broker {
     }
 }
 
-/// A broker answers for itself: one that is away would only be waited for.
+/// Fails early if the broker is down: only it can serve the request, which would otherwise time
+/// out.
 async fn check_listed(admin: &Admin, id: i32) -> Result<()> {
     let brokers = admin.describe_cluster().await?.brokers;
     if !brokers.iter().any(|broker| broker.id == id) {
-        bail!("broker {id} is not there, or down; `tidelog broker list` shows those that are up");
+        bail!(
+            "broker {id} does not exist or is down; `tidelog broker list` shows the live brokers"
+        );
     }
     Ok(())
 }
@@ -191,7 +196,7 @@ async fn disk(admin: &Admin, id: i32, json: bool) -> Result<()> {
     check_listed(admin, id).await?;
     let replicas = admin.describe_log_dirs(id).await?;
     let mut out = std::io::stdout().lock();
-    let mut table = Table::new(["TOPIC", "PARTITION", "BYTES", "BEHIND", "FOLDER"]);
+    let mut table = Table::new(["TOPIC", "PARTITION", "BYTES", "LAG", "DIRECTORY"]);
     for replica in replicas {
         let place = replica.partition;
         if json {

@@ -21,24 +21,24 @@ pub struct Cluster {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Show brokers, what each leads, and which replicas are behind
+    /// Show the brokers, their leader counts and under-replicated partitions
     ///
-    /// Fails when the cluster has lost its majority, or partitions that cannot be written to, and
-    /// says which.
+    /// Exits with an error if the cluster has lost its quorum or has partitions that cannot be
+    /// written to, and reports which.
     #[command(
         after_help = "Examples:\n  tidelog cluster status --profile prod --output json\n  \
                       tidelog cluster status --wait 60"
     )]
     Status(status::Show),
-    /// Show which brokers vote on the metadata, and how far each is
+    /// Show the voters of the metadata quorum and their replication progress
     #[command(after_help = "Example:\n  tidelog cluster quorum")]
     Quorum,
-    /// Show and set the levels of features
+    /// Show and set feature levels
     #[command(subcommand)]
     Feature(feature::Feature),
-    /// Copy topics with their records, settings and committed offsets into a folder
+    /// Back up topics with their records, settings and committed offsets to a directory
     Backup(backup::Backup),
-    /// Bring a backup into a cluster without topics
+    /// Restore a backup into a cluster that has no topics
     Restore(backup::Restore),
 }
 
@@ -46,7 +46,7 @@ impl Cluster {
     pub fn run(self) -> Result<()> {
         let target = &self.target;
         match &self.command {
-            // It may have to wait until there is somebody to ask.
+            // `status` may have to wait until a broker is reachable.
             Command::Status(show) => output::run(show.run(target)),
             Command::Feature(feature) => {
                 target.administer(async |admin, json| feature.run(admin, json).await)

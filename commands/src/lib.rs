@@ -1,9 +1,9 @@
-//! The commands of `tidelog` that work against a cluster by Kafka's protocol alone.
+//! The `tidelog` commands that use only the Kafka protocol to talk to a cluster.
 //!
-//! A crate of their own, as they need nothing of a broker and so are built beside it. The rooms:
-//! one module a command; [`output`] where a cluster is and how to print, [`color`], [`progress`],
-//! [`waiting`] what is told of it, [`places`], [`arguments`], [`amounts`] and [`date_time`] what
-//! people type.
+//! They do not depend on the broker, so this crate builds in parallel with it. Each command is one
+//! module. [`output`] holds the connection and output options; [`color`], [`progress`] and
+//! [`waiting`] report to the terminal; [`places`], [`arguments`], [`amounts`] and [`date_time`]
+//! parse user input.
 
 pub mod acl;
 pub mod amounts;

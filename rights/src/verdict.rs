@@ -1,5 +1,5 @@
-//! Whether somebody may do something, decided as brokers do: super users, then what forbids, then
-//! what allows, and where no rule is about a name, a setting.
+//! Evaluates an access request in the same order as a broker: super users, deny ACLs, allow ACLs,
+//! and finally `allow.everyone.if.no.acl.found` if no ACL matches the resource.
 
 use crate::words::{sentence, thing, user};
 use std::net::IpAddr;
@@ -12,17 +12,17 @@ use tidelog_client::{
 const SUPER_USERS: &str = "super.users";
 pub const EVERYBODY: &str = "allow.everyone.if.no.acl.found";
 
-/// What a cluster decides by.
+/// The ACLs and settings that determine a cluster's authorization decisions.
 #[derive(Debug, Default)]
 pub struct Known {
-    /// None where no rules are asked.
+    /// `None` if authorization is disabled.
     rules: Option<Vec<Rule>>,
-    /// Apache Kafka tells neither this nor the next.
+    /// Apache Kafka reports neither this setting nor the next.
     super_users: Option<String>,
     everybody: Option<bool>,
 }
 
-/// Whether `principal` may do `operation` to what is named.
+/// A request by `principal` to perform `operation` on the named resource.
 pub struct Asked<'a> {
     pub principal: &'a str,
     pub host: Option<IpAddr>,
@@ -33,13 +33,13 @@ pub struct Asked<'a> {
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Verdict<'a> {
-    /// Everybody may do everything.
+    /// Authorization is disabled, so every operation is allowed.
     NoRulesAsked,
     SuperUser,
     By(&'a Rule),
-    /// No rule is about the name.
+    /// No ACL matches the resource.
     NoRules,
-    /// Rules are about the name, and none says this.
+    /// ACLs match the resource, but none matches this request.
     Unmentioned,
 }
 
@@ -52,7 +52,8 @@ impl Verdict<'_> {
     }
 }
 
-/// A setting of the broker that is asked, where it tells.
+/// Reads settings from the controller, or else from the first broker. A setting that the broker
+/// does not report is `None`.
 pub async fn settings<const N: usize>(
     admin: &Admin,
     names: [&str; N],
@@ -72,7 +73,7 @@ pub async fn settings<const N: usize>(
 
 impl Known {
     /// # Errors
-    /// When the client may see neither rules nor settings.
+    /// Fails if the client is not authorized to describe ACLs or broker settings.
     pub async fn ask(admin: &Admin) -> Result<Known> {
         let rules = match admin.describe_rules(&RuleFilter::default()).await {
             Ok(rules) => rules,
@@ -120,39 +121,42 @@ impl Known {
         }
     }
 
-    /// Whether there is anything that not everybody may do.
+    /// Whether authorization is enabled.
     pub fn asks_rules(&self) -> bool {
         self.rules.is_some()
     }
 
-    /// What the answers leave out, if anything.
+    /// A warning about information that the decisions could not take into account, if any.
     pub fn unknown(&self) -> Option<String> {
         let is_unknown = self.rules.is_some() && self.super_users.is_none();
-        is_unknown
-            .then(|| format!("this cluster does not tell its {SUPER_USERS}, who may do everything"))
+        is_unknown.then(|| {
+            format!(
+                "this cluster does not report its {SUPER_USERS}, who are allowed every operation"
+            )
+        })
     }
 
-    /// The reason, as the end of a sentence.
+    /// The reason for a verdict, as a subordinate clause.
     pub fn because(&self, verdict: &Verdict<'_>, asked: &Asked<'_>) -> String {
         let about = thing(asked.kind, &NamePattern::Literal(asked.name.to_owned()));
         match verdict {
             Verdict::NoRulesAsked => {
-                "the cluster asks no rules: authorizer.class.name is not set".to_owned()
+                "authorization is disabled: authorizer.class.name is not set".to_owned()
             }
             Verdict::SuperUser => {
                 format!("{} is a super user ({SUPER_USERS})", user(asked.principal))
             }
-            Verdict::By(rule) => format!("a rule says that {}", sentence(rule)),
+            Verdict::By(rule) => format!("an ACL says that {}", sentence(rule)),
             Verdict::NoRules => match self.everybody {
                 Some(everybody) => {
-                    format!("no rule is about {about} and {EVERYBODY}={everybody}")
+                    format!("no ACL matches {about} and {EVERYBODY}={everybody}")
                 }
                 None => format!(
-                    "no rule is about {about}; only {EVERYBODY}=true would allow it, which this \
-                     cluster does not tell"
+                    "no ACL matches {about}; only {EVERYBODY}=true would allow it, and this \
+                     cluster does not report that setting"
                 ),
             },
-            Verdict::Unmentioned => format!("no rule about {about} allows it"),
+            Verdict::Unmentioned => format!("no ACL for {about} allows it"),
         }
     }
 }
@@ -169,7 +173,7 @@ impl Asked<'_> {
     }
 }
 
-/// Whether a rule that allows one operation allows the other as well.
+/// Whether an allow ACL for one operation implicitly allows the other.
 fn implies(allowed: Operation, asked: Operation) -> bool {
     use Operation::{Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
     match asked {
@@ -233,7 +237,7 @@ mod tests {
                 "orders-1",
                 None,
                 false,
-                "no rule about topic orders-1",
+                "no ACL for topic orders-1",
             ),
             (
                 "ann",
@@ -250,7 +254,7 @@ mod tests {
                 "log",
                 Some("10.0.0.1"),
                 true,
-                "everybody may write",
+                "everyone may write",
             ),
             (
                 "bob",
@@ -258,9 +262,9 @@ mod tests {
                 "log",
                 Some("::ffff:10.0.0.1"),
                 true,
-                "everybody may write",
+                "everyone may write",
             ),
-            ("bob", Write, "log", None, false, "no rule about topic log"),
+            ("bob", Write, "log", None, false, "no ACL for topic log"),
             (
                 "eve",
                 Write,
@@ -275,7 +279,7 @@ mod tests {
                 "other",
                 None,
                 true,
-                "no rule is about topic other",
+                "no ACL matches topic other",
             ),
         ] {
             let (is_allowed, told) = ask(user, operation, name, host);

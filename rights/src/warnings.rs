@@ -1,17 +1,18 @@
-//! What surprises people about rules, told when they add one.
+//! Warnings about surprising effects of adding or removing an ACL.
 
 use crate::verdict::{EVERYBODY, settings};
 use crate::words::{names, option_of, quoted, thing, user};
 use std::collections::BTreeSet;
 use tidelog_client::{Admin, NamePattern, Rule, RuleFilter};
 
-/// A prefixed star is for names that begin with a star. Kafka takes such rules, and people who made
-/// one meant all names.
+/// Whether the ACL has the prefix `*`, which only matches names that start with a literal asterisk.
+/// Kafka accepts such ACLs, but their authors meant all names.
 pub fn is_for_nothing(rule: &Rule) -> bool {
     matches!(&rule.names, NamePattern::Prefixed(name) if name == "*")
 }
 
-/// Of rules that are about to be added. Who may see neither rules nor settings is told less.
+/// Warnings for ACLs that are about to be added. A client that cannot describe ACLs or settings
+/// gets fewer warnings.
 pub async fn of(admin: &Admin, rules: &[Rule]) -> Vec<String> {
     let known = admin.describe_rules(&RuleFilter::default()).await;
     let known = known.unwrap_or_default();
@@ -20,12 +21,15 @@ pub async fn of(admin: &Admin, rules: &[Rule]) -> Vec<String> {
     if !first.is_empty() {
         match settings(admin, [EVERYBODY]).await {
             Ok([Some(value)]) if value == "true" => warnings.extend(first),
-            // Apache Kafka does not tell. A rule about all names is where it hurts most.
+            // Apache Kafka does not report the setting. Warn only about wildcard ACLs, which do the
+            // most harm.
             Ok([None]) => {
                 let for_all = rules.iter().filter(|rule| rule.names.name() == "*");
                 let for_all = for_all.cloned().collect::<Vec<_>>();
                 let first = first_rules(&for_all, &known).into_iter();
-                warnings.extend(first.map(|told| format!("if the brokers have it so: {told}")));
+                warnings.extend(first.map(|told| {
+                    format!("if the brokers allow access when no ACL matches: {told}")
+                }));
             }
             _ => {}
         }
@@ -33,8 +37,8 @@ pub async fn of(admin: &Admin, rules: &[Rule]) -> Vec<String> {
     warnings
 }
 
-/// Of a rule that is about to be removed: where it is the last about a name, everybody may do
-/// everything there.
+/// Warns if the ACL to be removed is the last for its resource, which would open that resource to
+/// everyone.
 pub async fn of_removal(admin: &Admin, rule: &Rule) -> Option<String> {
     let mut others = admin.describe_rules(&RuleFilter::default()).await.ok()?;
     others.retain(|other| other != rule);
@@ -44,13 +48,14 @@ pub async fn of_removal(admin: &Admin, rule: &Rule) -> Option<String> {
     let [everybody] = settings(admin, [EVERYBODY]).await.ok()?;
     (everybody.as_deref() == Some("true")).then(|| {
         format!(
-            "no other rule is about {}, so everybody may do everything there then ({EVERYBODY}=true)",
+            "no other ACL matches {}, so everyone will be allowed every operation on it \
+             ({EVERYBODY}=true)",
             thing(rule.kind, &rule.names)
         )
     })
 }
 
-/// Where the first rule about a name shuts out all whom it does not name.
+/// Warnings for each ACL that is the first for its resource and so locks out all other principals.
 fn first_rules(rules: &[Rule], known: &[Rule]) -> BTreeSet<String> {
     let is_first = |rule: &&Rule| {
         let covers = |other: &Rule| match &rule.names {
@@ -72,16 +77,16 @@ fn first_rules(rules: &[Rule], known: &[Rule]) -> BTreeSet<String> {
             _ => format!("--{option} {}", quoted(&names(&rule.names))),
         };
         format!(
-            "until now no rule was about {}, and everybody could do everything there \
-             ({EVERYBODY}=true); only those may now whom a rule allows it. `tidelog acl add --user \
-             '*' {named} --all` lets everybody in again",
+            "until now no ACL matched {}, so everyone was allowed every operation on it \
+             ({EVERYBODY}=true); access now requires an allow ACL. `tidelog acl add --user '*' \
+             {named} --all` restores access for everyone",
             thing(rule.kind, &rule.names)
         )
     });
     shut.collect()
 }
 
-/// The parts of a certificate's name, without their order. None for other names.
+/// The attributes of a distinguished name as an unordered set. `None` for other names.
 fn parts(name: &str) -> Option<BTreeSet<String>> {
     let mut parts = BTreeSet::new();
     let mut part = String::new();
@@ -101,7 +106,8 @@ fn parts(name: &str) -> Option<BTreeSet<String>> {
     parts.iter().all(is_attribute).then_some(parts)
 }
 
-/// Names are compared letter by letter, and tools show those of certificates in several orders.
+/// Warns about reordered distinguished names: brokers compare principals exactly, but tools print
+/// the attributes in different orders.
 fn other_orders(rules: &[Rule], known: &[Rule]) -> Vec<String> {
     let new: BTreeSet<&str> = rules.iter().map(|rule| user(&rule.principal)).collect();
     let known: BTreeSet<&str> = known.iter().map(|rule| user(&rule.principal)).collect();
@@ -114,9 +120,9 @@ fn other_orders(rules: &[Rule], known: &[Rule]) -> Vec<String> {
         };
         let other = known.iter().find(is_same)?;
         Some(format!(
-            "there are rules for {other:?}; if that is the same client as {name:?}, only one of \
-             the two is its name: a broker compares letter by letter, and its log shows the right \
-             one"
+            "there are ACLs for {other:?}; if that is the same client as {name:?}, only one of \
+             the two is its principal: brokers compare names exactly, and the broker log shows \
+             the correct one"
         ))
     });
     other.collect()

@@ -1,12 +1,12 @@
-//! Rights in words: as options, and in sentences.
+//! Formats ACLs as command-line options and as sentences.
 
 use std::net::IpAddr;
 use tidelog_address::hosts;
 use tidelog_client::{NamePattern, Operation, ResourceKind, Rule};
 
-/// What can be done: the word of the option, and the same in a sentence, with a name behind it.
+/// Each operation with its option name and the verb phrase that precedes a resource in a sentence.
 pub const OPERATIONS: &[(Operation, &str, &str)] = &[
-    (Operation::All, "all", "do everything with"),
+    (Operation::All, "all", "perform all operations on"),
     (Operation::Read, "read", "read"),
     (Operation::Write, "write", "write to"),
     (Operation::Create, "create", "create"),
@@ -16,12 +16,12 @@ pub const OPERATIONS: &[(Operation, &str, &str)] = &[
     (
         Operation::DescribeConfigs,
         "describe-configs",
-        "see the settings of",
+        "describe the settings of",
     ),
     (
         Operation::AlterConfigs,
         "alter-configs",
-        "change the settings of",
+        "alter the settings of",
     ),
     (
         Operation::ClusterAction,
@@ -33,11 +33,15 @@ pub const OPERATIONS: &[(Operation, &str, &str)] = &[
         "idempotent-write",
         "be an idempotent producer of",
     ),
-    (Operation::CreateTokens, "create-tokens", "make tokens for"),
+    (
+        Operation::CreateTokens,
+        "create-tokens",
+        "create tokens for",
+    ),
     (
         Operation::DescribeTokens,
         "describe-tokens",
-        "see the tokens of",
+        "describe the tokens of",
     ),
     (
         Operation::TwoPhaseCommit,
@@ -46,8 +50,8 @@ pub const OPERATIONS: &[(Operation, &str, &str)] = &[
     ),
 ];
 
-/// Things that rights are about: the word of the option, the same in a sentence, and what can be
-/// done to them beside [`Operation::All`].
+/// Each resource type with its option name, its noun in a sentence, and its operations other than
+/// [`Operation::All`].
 pub const KINDS: &[(ResourceKind, &str, &str, &[Operation])] = &[
     (
         ResourceKind::Topic,
@@ -114,14 +118,14 @@ pub const KINDS: &[(ResourceKind, &str, &str, &[Operation])] = &[
     ),
 ];
 
-/// The word of an operation's option.
+/// The option name of an operation.
 pub fn option(operation: Operation) -> &'static str {
     let mut all = OPERATIONS.iter();
     let found = all.find(|(known, ..)| *known == operation);
     found.map_or("unknown", |(_, option, _)| option)
 }
 
-/// The word of a thing's option.
+/// The option name of a resource type.
 pub fn option_of(kind: ResourceKind) -> &'static str {
     let found = KINDS.iter().find(|(known, ..)| *known == kind);
     found.map_or("unknown", |(_, option, ..)| option)
@@ -132,25 +136,25 @@ pub fn word(kind: ResourceKind) -> &'static str {
     found.map_or("unknown", |(_, _, word, _)| word)
 }
 
-/// What can be done to such a thing.
+/// The operations that apply to a resource type.
 pub fn operations(kind: ResourceKind) -> &'static [Operation] {
     let found = KINDS.iter().find(|(known, ..)| *known == kind);
     found.map_or(&[], |(.., operations)| operations)
 }
 
-/// The operation that Kafka calls so.
+/// Looks up an operation by its Kafka name.
 pub fn operation_called(name: &str) -> Option<Operation> {
     let mut all = OPERATIONS.iter().map(|(operation, ..)| *operation);
     all.find(|operation| format!("{operation:?}") == name)
 }
 
-/// The kind of thing that Kafka calls so.
+/// Looks up a resource type by its Kafka name.
 pub fn kind_called(name: &str) -> Option<ResourceKind> {
     let mut all = KINDS.iter().map(|(kind, ..)| *kind);
     all.find(|kind| format!("{kind:?}") == name)
 }
 
-/// Names as options take them: a star at the end stands for the rest.
+/// Formats a pattern as an option value: a trailing `*` marks a prefix.
 pub fn names(pattern: &NamePattern) -> String {
     match pattern {
         NamePattern::Prefixed(beginning) => format!("{beginning}*"),
@@ -158,7 +162,7 @@ pub fn names(pattern: &NamePattern) -> String {
     }
 }
 
-/// Names as [`names`] writes them.
+/// Parses a pattern in the format of [`names`].
 pub fn pattern(names: &str) -> NamePattern {
     match names.strip_suffix('*') {
         None | Some("") => NamePattern::Literal(names.to_owned()),
@@ -166,22 +170,22 @@ pub fn pattern(names: &str) -> NamePattern {
     }
 }
 
-/// Where a rule counts, as brokers have it.
+/// Normalizes the host of an ACL to the form that brokers use.
 ///
 /// # Errors
-/// What to write instead.
+/// Returns a message that names the accepted formats.
 pub fn host(text: &str) -> Result<String, String> {
     match text.parse::<IpAddr>() {
-        // That is how they see a client of IPv4.
+        // Brokers see an IPv4 client by its canonical address.
         Ok(address) => Ok(address.to_canonical().to_string()),
         Err(_) if text == "*" || (text.contains('/') && hosts::is_sayable(text)) => {
             Ok(text.to_owned())
         }
-        Err(_) => Err("write an IP address, or a network such as 10.0.0.0/8".to_owned()),
+        Err(_) => Err("expected an IP address or a network such as 10.0.0.0/8".to_owned()),
     }
 }
 
-/// A thing with its name: `topic orders-*`.
+/// Formats a resource with its name: `topic orders-*`.
 pub fn thing(kind: ResourceKind, pattern: &NamePattern) -> String {
     let word = word(kind);
     match pattern {
@@ -191,12 +195,12 @@ pub fn thing(kind: ResourceKind, pattern: &NamePattern) -> String {
     }
 }
 
-/// A principal as `--user` takes it.
+/// A principal in the form that `--user` accepts.
 pub fn user(principal: &str) -> &str {
     principal.strip_prefix("User:").unwrap_or(principal)
 }
 
-/// The same without signs: `topics that begin with orders-`.
+/// Formats a resource without wildcards: `topics that begin with orders-`.
 pub fn things(kind: ResourceKind, pattern: &NamePattern) -> String {
     match pattern {
         NamePattern::Prefixed(beginning) if kind != ResourceKind::Cluster => {
@@ -206,28 +210,29 @@ pub fn things(kind: ResourceKind, pattern: &NamePattern) -> String {
     }
 }
 
-/// As people say it: `ann may write to topic orders-*`.
+/// Formats an ACL as a sentence: `ann may write to topic orders-*`.
 pub fn sentence(rule: &Rule) -> String {
     let thing = thing(rule.kind, &rule.names);
     format!("{} {}", who(rule), deed(rule, &thing))
 }
 
-/// The same without signs: `ann may write to topics that begin with orders-`.
+/// Formats an ACL as a sentence without wildcards: `ann may write to topics that begin with
+/// orders-`.
 pub fn plain_sentence(rule: &Rule) -> String {
     format!("{} {}", who(rule), plain_deed(rule))
 }
 
 fn who(rule: &Rule) -> &str {
     match user(&rule.principal) {
-        "*" => "everybody",
+        "*" => "everyone",
         user => user,
     }
 }
 
-/// [`plain_sentence`] without whose rule it is.
+/// [`plain_sentence`] without the principal.
 pub fn plain_deed(rule: &Rule) -> String {
     let things = things(rule.kind, &rule.names);
-    // Who may not do everything may do something.
+    // "May not perform all operations" would suggest that some are allowed.
     match (rule.denies, rule.operation) {
         (true, Operation::All) => format!("may do nothing with {things}{}", from(rule)),
         _ => deed(rule, &things),
@@ -246,13 +251,13 @@ fn deed(rule: &Rule, to: &str) -> String {
     format!("{may} {} {to}{}", verb(rule.operation), from(rule))
 }
 
-/// What is done, with the thing behind it.
+/// The verb phrase for an operation, to be followed by the resource.
 pub fn verb(operation: Operation) -> &'static str {
     let found = OPERATIONS.iter().find(|(known, ..)| *known == operation);
-    found.map_or("do something unknown with", |(_, _, verb)| verb)
+    found.map_or("perform an unknown operation on", |(_, _, verb)| verb)
 }
 
-/// A word as a shell takes it.
+/// Quotes a word for the shell if necessary.
 pub fn quoted(word: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:@%+".contains(c);
     if !word.is_empty() && word.chars().all(is_plain) {
@@ -262,7 +267,7 @@ pub fn quoted(word: &str) -> String {
     }
 }
 
-/// The command that gives a right.
+/// The command that grants a permission.
 pub fn command(user: &str, operation: Operation, kind: ResourceKind, name: &str) -> String {
     let thing = match kind {
         ResourceKind::Cluster => "--cluster".to_owned(),
@@ -272,7 +277,7 @@ pub fn command(user: &str, operation: Operation, kind: ResourceKind, name: &str)
     format!("tidelog acl add --user {user} {thing} --{operation}")
 }
 
-/// The command that takes a rule away.
+/// The command that deletes an ACL.
 pub fn removal(rule: &Rule) -> String {
     let who = quoted(user(&rule.principal));
     let thing = match rule.kind {
@@ -308,7 +313,7 @@ mod tests {
         let denied = denied.from_host("10.0.0.1");
         assert_eq!(
             sentence(&denied),
-            "everybody may not alter the cluster from 10.0.0.1"
+            "everyone may not alter the cluster from 10.0.0.1"
         );
     }
 

@@ -1,29 +1,29 @@
-//! What to do about a right that is missing.
+//! Hints that show how to grant a missing permission.
 
 use std::sync::OnceLock;
 use tidelog_client::{Error, ErrorCode, Operation, ResourceKind};
 use tidelog_rights::words::{command, kind_called, operation_called, operations, user};
 
-/// As whom this process logs in, where it knows that.
+/// The user that this process authenticates as, if known.
 static SELF: OnceLock<String> = OnceLock::new();
 
-/// What this process does with topics.
+/// The operation that this process performs on topics.
 static PURPOSE: OnceLock<Operation> = OnceLock::new();
 
-/// Notes what this process does with topics: who may do it may look them up as well, so that one
-/// right is enough.
+/// Records the operation that this process performs on topics. That operation implies Describe, so
+/// a hint needs to grant only one permission.
 pub fn note_purpose(operation: Operation) {
     let _ = PURPOSE.set(operation);
 }
 
-/// Notes as whom this process logs in.
+/// Records the user that this process authenticates as.
 pub fn note_user(name: &str) {
-    // All connections of a command log in as the same user.
+    // All connections of a command authenticate as the same user.
     let _ = SELF.set(name.to_owned());
 }
 
-/// What is refused, by how the client's errors begin. Where a broker says nothing more than its
-/// code, that is all there is to tell by.
+/// Maps prefixes of the client's error messages to the denied operation. They are the only clue
+/// when a broker returns just an error code.
 const ASKED: &[(&str, Operation)] = &[
     ("produce", Operation::Write),
     ("add a partition to the transaction", Operation::Write),
@@ -58,7 +58,7 @@ fn kind_of(code: ErrorCode) -> Option<ResourceKind> {
     })
 }
 
-/// What a broker of Tidelog says: `User:ann may not Write Topic orders.`
+/// Parses the error message of a Tidelog broker: `User:ann may not Write Topic orders.`
 fn told(message: &str) -> Option<(&str, Operation, ResourceKind, &str)> {
     let (principal, right) = message.rsplit_once(" may not ")?;
     let mut words = right.splitn(3, ' ');
@@ -73,7 +73,7 @@ fn told(message: &str) -> Option<(&str, Operation, ResourceKind, &str)> {
     ))
 }
 
-/// The name that an error is about: in quotes, or as a partition.
+/// Extracts the resource name from an error: a quoted name or the topic of a partition.
 fn name_in(what: &str) -> Option<&str> {
     if let Some((_, rest)) = what.split_once('"') {
         return rest.split_once('"').map(|(name, _)| name);
@@ -85,7 +85,8 @@ fn name_in(what: &str) -> Option<&str> {
     partition.filter(|topic| !topic.is_empty())
 }
 
-/// How somebody who may do so gives the right that was missing, if that is what the error says.
+/// For an authorization error, the command with which an administrator grants the missing
+/// permission.
 pub fn remedy(error: &Error) -> Option<String> {
     let Error::Broker {
         what,
@@ -124,7 +125,7 @@ pub fn remedy(error: &Error) -> Option<String> {
             let asked = asked.map(|(_, operation)| *operation);
             let asked = asked.filter(|operation| operations(kind).contains(operation));
             match asked.unwrap_or(usual) {
-                // Who may write to any topic may be such a producer.
+                // Write permission on any topic implies IdempotentWrite.
                 Operation::IdempotentWrite => {
                     command(me, Operation::Write, ResourceKind::Topic, "TOPIC")
                 }
@@ -136,7 +137,7 @@ pub fn remedy(error: &Error) -> Option<String> {
         }
     };
     Some(format!(
-        "who administers the cluster gives that right by `{given}`"
+        "a cluster administrator can grant this permission with `{given}`"
     ))
 }
 

@@ -1,105 +1,105 @@
-//! Rights as the options of `tidelog acl` name them.
+//! The options of `tidelog acl` that select resources and operations.
 
 use anyhow::{Result, bail};
 use clap::Args;
 use tidelog_client::{NamePattern, Operation, ResourceKind};
 use tidelog_rights::words::{OPERATIONS, operations, option, pattern, thing, word};
 
-/// What rights are about.
+/// Options that select resources.
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct Things {
-    /// A topic. Here and for the others: in quotes, a star alone stands for all, and one at the end
-    /// for the rest of the name; may be given several times
+    /// Topic name. For every resource option, '*' matches all names and a trailing '*' matches a
+    /// prefix (quote it in the shell). Can be repeated
     #[arg(long, value_name = "NAME")]
     topic: Vec<String>,
-    /// A consumer group
+    /// Consumer group
     #[arg(long, value_name = "ID")]
     group: Vec<String>,
-    /// What a producer with transactions calls itself
+    /// Transactional id of a producer
     #[arg(long, value_name = "ID")]
     transactional_id: Vec<String>,
-    /// The cluster as a whole
+    /// The cluster
     #[arg(long)]
     cluster: bool,
-    /// A delegation token
+    /// Delegation token
     #[arg(long, value_name = "ID")]
     token: Vec<String>,
-    /// A user whose delegation tokens are made or seen
+    /// User whose delegation tokens are created or described
     #[arg(long, value_name = "NAME")]
     of_user: Vec<String>,
-    /// The names say how names begin
+    /// Match resource names by prefix
     #[arg(long)]
     prefix: bool,
 }
 
-/// What can be done.
+/// Options that select operations.
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct Actions {
-    /// Read records; of a group: be a member of it
+    /// Read records, or join a group
     #[arg(long)]
     read: bool,
-    /// Write records; of a transactional id: use it
+    /// Write records, or use a transactional id
     #[arg(long)]
     write: bool,
     /// Create topics
     #[arg(long)]
     create: bool,
-    /// Delete it, or its records or offsets
+    /// Delete the resource, or its records or offsets
     #[arg(long)]
     delete: bool,
-    /// More partitions; of the cluster: rules, users and moves of partitions
+    /// Add partitions; on the cluster, manage ACLs, users and reassignments
     #[arg(long)]
     alter: bool,
-    /// See that it is there; who may read, write, delete or alter may that, too
+    /// Describe the resource; implied by read, write, delete and alter
     #[arg(long)]
     describe: bool,
-    /// See settings; of the cluster: also quotas
+    /// Describe settings; on the cluster, also quotas
     #[arg(long)]
     describe_configs: bool,
-    /// Change settings; of the cluster: also quotas
+    /// Alter settings; on the cluster, also quotas
     #[arg(long)]
     alter_configs: bool,
-    /// Do what brokers do among themselves
+    /// Send inter-broker requests
     #[arg(long)]
     cluster_action: bool,
-    /// Be an idempotent producer; who may write to any topic may that, too
+    /// Produce idempotently; implied by write on any topic
     #[arg(long)]
     idempotent_write: bool,
-    /// Make delegation tokens for the user
+    /// Create delegation tokens for the user
     #[arg(long)]
     create_tokens: bool,
-    /// See delegation tokens of the user
+    /// Describe the user's delegation tokens
     #[arg(long)]
     describe_tokens: bool,
-    /// Prepare transactions that another system ends
+    /// Prepare transactions that an external coordinator completes
     #[arg(long)]
     two_phase_commit: bool,
-    /// All of these
+    /// All operations
     #[arg(long)]
     all: bool,
 }
 
-/// Rights that go together.
+/// Options that select common sets of operations.
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct Sets {
-    /// All that a producer needs of its topics
+    /// The operations that a producer needs on its topics
     #[arg(long)]
     producer: bool,
-    /// All that a consumer needs of its topics and its group
+    /// The operations that a consumer needs on its topics and group
     #[arg(long)]
     consumer: bool,
-    /// All that a producer with transactions needs of its topics and its transactional id, and of
+    /// The operations that a transactional producer needs on its topics, its transactional id and
     /// the group whose offsets it commits
     #[arg(long)]
     transactional: bool,
 }
 
-/// A thing that rights are about.
+/// A resource type with a name pattern.
 pub(super) type Thing = (ResourceKind, NamePattern);
 
 impl Things {
     /// # Errors
-    /// When a name stands for nothing.
+    /// Fails if a name cannot match any resource.
     pub(super) fn all(&self) -> Result<Vec<Thing>> {
         let named = [
             (ResourceKind::Topic, &self.topic),
@@ -124,12 +124,12 @@ impl Things {
     fn pattern(&self, kind: ResourceKind, name: &str) -> Result<NamePattern> {
         let word = word(kind);
         if name.is_empty() {
-            bail!("a {word} has a name; '*' stands for all");
+            bail!("the {word} name must not be empty; use '*' to match all");
         }
         match name.strip_suffix('*') {
-            // Kafka takes that, and it is for names that begin with a star.
+            // Kafka accepts this, but it only matches names that start with an asterisk.
             Some("") if self.prefix => {
-                bail!("'*' stands for every {word} without --prefix, and for none with it")
+                bail!("'*' matches every {word} without --prefix, and none with it")
             }
             None if self.prefix => Ok(NamePattern::Prefixed(name.to_owned())),
             _ => Ok(pattern(name)),
@@ -166,7 +166,7 @@ impl Sets {
         self.producer || self.consumer || self.transactional
     }
 
-    /// What they need of each kind of thing.
+    /// The operations that the selected sets need on a resource type.
     fn of(&self, kind: ResourceKind) -> Vec<Operation> {
         let (produces, transacts) = (self.producer || self.transactional, self.transactional);
         let needed = match kind {
@@ -186,7 +186,7 @@ impl Sets {
     }
 
     /// # Errors
-    /// When what they need is not named.
+    /// Fails if a resource that a set requires is missing.
     fn check(&self, things: &[Thing]) -> Result<()> {
         let has = |kind| things.iter().any(|(known, _)| *known == kind);
         let needs = [
@@ -223,24 +223,27 @@ impl Sets {
         ];
         for (given, set, kind, option) in needs {
             if given && !has(kind) {
-                bail!("{set} needs {option}; '*' stands for all");
+                bail!("{set} needs {option}; use '*' to match all");
             }
         }
         Ok(())
     }
 }
 
-/// Each thing with what is done to it, as far as that can be done to it.
+/// Pairs each resource with the selected operations that apply to it.
 ///
 /// # Errors
-/// When something is named without a right, or a right without something that it is about.
+/// Fails if a resource has no operation or an operation has no resource.
 pub(super) fn rights(
     things: &[Thing],
     actions: &Actions,
     sets: &Sets,
 ) -> Result<Vec<(Thing, Operation)>> {
     if things.is_empty() {
-        bail!("what is it about? Give --topic NAME, --group ID or another thing, or --cluster");
+        bail!(
+            "no resource specified; use --topic NAME, --group ID, --cluster or another \
+             resource option"
+        );
     }
     sets.check(things)?;
     let given = actions.given();
@@ -253,7 +256,7 @@ pub(super) fn rights(
                 .iter()
                 .map(|known| format!("--{}", option(*known)));
             bail!(
-                "--{} says nothing about a {}; there are {}, --all",
+                "--{} does not apply to a {}; valid operations are {}, --all",
                 option(*operation),
                 word(kind).trim_start_matches("the "),
                 known.collect::<Vec<_>>().join(", ")
@@ -268,7 +271,7 @@ pub(super) fn rights(
         own.dedup();
         if own.is_empty() {
             bail!(
-                "what about {}? Give --read, --write or another right",
+                "no operation specified for {}; use --read, --write or another operation",
                 thing(*kind, pattern)
             );
         }
@@ -327,8 +330,8 @@ mod tests {
     fn what_makes_no_rule_is_refused_with_a_remedy() {
         for (typed, remedy) in [
             ("--read", "--topic NAME"),
-            ("--topic a", "Give --read"),
-            ("--group g --write", "there are --read, --delete"),
+            ("--topic a", "use --read"),
+            ("--group g --write", "valid operations are --read, --delete"),
             ("--topic * --prefix --read", "without --prefix"),
             ("--consumer --topic a", "needs --group ID"),
         ] {

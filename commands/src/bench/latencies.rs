@@ -1,12 +1,12 @@
-//! Times of many operations, and what is told of them.
+//! Latency samples and their percentiles.
 
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// Parts of all times by their names.
+/// The reported quantiles and their names.
 const TOLD: [(&str, f64); 4] = [("p50", 0.5), ("p99", 0.99), ("p99.9", 0.999), ("max", 1.0)];
 
-/// Times of operations of one kind.
+/// Latency samples for one kind of operation.
 #[derive(Debug, Default)]
 pub struct Latencies {
     times: Vec<Duration>,
@@ -24,21 +24,24 @@ impl Latencies {
         self.sorted = false;
     }
 
-    /// Makes reading off cheap.
+    /// Sorts the samples, which is required before reading quantiles.
     pub fn sort(&mut self) {
         self.times.sort_unstable();
         self.sorted = true;
     }
 
-    /// Milliseconds that a part of all, from 0 to 1, stayed below; `None` of nothing.
+    /// The latency in milliseconds at a quantile from 0 to 1, or `None` without samples.
     pub fn ms(&self, part: f64) -> Option<f64> {
-        debug_assert!(self.sorted || self.times.is_empty(), "sort first");
+        debug_assert!(
+            self.sorted || self.times.is_empty(),
+            "samples must be sorted first"
+        );
         let at = (part * self.times.len() as f64) as usize;
         let last = self.times.len().checked_sub(1)?;
         Some(self.times[at.min(last)].as_secs_f64() * 1e3)
     }
 
-    /// `p50 0.51 ms, p99 …`; empty when there are none.
+    /// `p50 0.51 ms, p99 …`; empty without samples.
     pub fn summary(&self) -> String {
         let told = TOLD.map(|(name, part)| Some(format!("{name} {:.2} ms", self.ms(part)?)));
         told.into_iter().flatten().collect::<Vec<_>>().join(", ")

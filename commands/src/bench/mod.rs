@@ -1,5 +1,5 @@
-//! `tidelog bench`: loads that measure a cluster. `records` writes and reads records,
-//! `transactions` commits transactions; `topic` is what they write to, `latencies` how they sum up.
+//! `tidelog bench`: benchmarks a cluster. `records` produces and consumes records, `transactions`
+//! commits transactions, `topic` provides their topic and `latencies` computes percentiles.
 
 mod latencies;
 mod records;
@@ -30,7 +30,7 @@ pub struct Bench {
 
 #[derive(Debug, Subcommand)]
 enum Load {
-    /// Commit transactions one after another, by several producers at once
+    /// Benchmark back-to-back transactions from concurrent producers
     #[command(
         after_help = "Example:\n  tidelog bench transactions --producers 8 --size 100 --seconds 10"
     )]
@@ -46,7 +46,7 @@ impl Bench {
     }
 }
 
-/// Bytes that do not compress to nothing: half of them are noise.
+/// Generates a partly compressible value: half of its bytes are pseudo-random.
 fn value(bytes: u32, noise: &mut u64) -> Vec<u8> {
     let mut value = vec![b'x'; bytes as usize];
     for word in value.chunks_exact_mut(16) {

@@ -1,4 +1,4 @@
-//! Writes records as fast as asked for, then reads them back, and sums up.
+//! Produces records at the requested rate, consumes them and prints a summary.
 
 use super::latencies::Latencies;
 use super::topic::LoadTopic;
@@ -17,7 +17,7 @@ use tidelog_client::{
 };
 use tokio::time::{Instant, sleep_until};
 
-/// One record in so many has its latency measured.
+/// Latency is sampled for one record in this many.
 const SAMPLE_EVERY: u64 = 10;
 const SHOW_EVERY: Duration = Duration::from_millis(500);
 
@@ -25,22 +25,22 @@ const SHOW_EVERY: Duration = Duration::from_millis(500);
 pub struct Records {
     #[command(flatten)]
     topic: LoadTopic,
-    /// How many are written, and read back
+    /// Number of records to produce and consume
     #[arg(long, default_value = "100000", value_parser = clap::value_parser!(u64).range(1..))]
     records: u64,
-    /// How long the value of each is
+    /// Size of each record value
     #[arg(long, default_value = "1024", value_name = "SIZE", value_parser = amounts::record_bytes)]
     record_bytes: u32,
-    /// Records a second; as many as go when left out
+    /// Records per second; unlimited by default
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     rate: Option<u64>,
-    /// How batches are compressed
+    /// Batch compression
     #[arg(long, default_value = "none", value_name = "none|gzip|snappy|lz4|zstd")]
     compression: Compression,
     /// Milliseconds a batch waits for more records
     #[arg(long, default_value = "5", value_name = "MS", value_parser = amounts::milliseconds)]
     linger_ms: u64,
-    /// Only write
+    /// Only produce; skip the consume phase
     #[arg(long)]
     no_read: bool,
 }
@@ -54,7 +54,7 @@ impl Records {
 
     async fn measure(&self, target: &Target, topic: &str) -> Result<(Phase, Option<Phase>)> {
         let consumer = Consumer::new(target.client()?, ConsumerConfig::default()).await?;
-        // What is in the topic already is not read.
+        // Skip records that are already in the topic.
         let partitions = consumer.partitions(topic).await?;
         let ends = partitions
             .iter()
@@ -101,7 +101,7 @@ impl Records {
         phase.latencies.sort();
         let progress = producer.progress();
         if let Some(error) = progress.first_error {
-            return Err(error).context("write the records");
+            return Err(error).context("produce records");
         }
         Ok(phase)
     }
@@ -121,7 +121,8 @@ impl Records {
         phase.end(count);
         if count > self.records {
             bail!(
-                "{count} records came back of {}; others write to the topic",
+                "consumed {count} records but produced {}; another producer is writing to the \
+                 topic",
                 self.records
             );
         }
@@ -146,7 +147,7 @@ impl Records {
     }
 }
 
-/// Writing or reading, as a whole.
+/// The produce phase or the consume phase.
 struct Phase {
     what: &'static str,
     record_bytes: u64,
@@ -172,7 +173,7 @@ impl Phase {
         }
     }
 
-    /// A line that is written over, for a person who watches.
+    /// Updates the progress line on the terminal.
     fn show(&mut self, records: u64, of: u64) {
         let last = self.shown.unwrap_or(self.began);
         if last.elapsed() < SHOW_EVERY {

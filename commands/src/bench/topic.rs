@@ -1,4 +1,4 @@
-//! The topic of a load.
+//! The topic that a benchmark writes to.
 
 use crate::interrupts::Interrupts;
 use anyhow::{Context, Result, bail};
@@ -7,20 +7,20 @@ use tidelog_client::{Admin, NewTopic};
 
 #[derive(Debug, Args)]
 pub struct LoadTopic {
-    /// Written to; without it a topic is made for the run and deleted after it
+    /// Topic to write to; by default a temporary topic is created and deleted after the run
     #[arg(long)]
     topic: Option<String>,
-    /// Of the topic that is made
+    /// Partition count of the temporary topic
     #[arg(long, default_value = "6", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: i32,
-    /// Of the topic that is made; as the cluster is set to when left out
+    /// Replication factor of the temporary topic; defaults to the cluster's setting
     #[arg(long)]
     replication_factor: Option<i16>,
 }
 
 impl LoadTopic {
-    /// Runs `load` on it. Ctrl-C ends the load, and the topic with it; a second one leaves the
-    /// topic.
+    /// Runs `load` on the topic. Ctrl-C stops the load and deletes a temporary topic; a second
+    /// Ctrl-C skips the deletion.
     pub async fn lend<T>(
         &self,
         admin: &Admin,
@@ -35,7 +35,7 @@ impl LoadTopic {
             replication_factor: self.replication_factor,
             ..NewTopic::default()
         };
-        // Heard from before the topic is there: else a stop in between would leave it.
+        // Listen for signals before creating the topic, or an interrupt in between would leak it.
         let mut stops = Interrupts::new()?;
         admin.create_topic(&topic, false).await?;
         let measured = tokio::select! {
@@ -55,10 +55,10 @@ async fn delete(admin: &Admin, topic: &str) -> Result<()> {
 }
 
 async fn stopped<T>(admin: &Admin, topic: &str, mut stops: Interrupts) -> Result<T> {
-    let left = format!("stopped; the topic {topic} is left");
+    let left = format!("interrupted; topic {topic} was not deleted");
     tokio::select! {
         deleted = delete(admin, topic) => deleted.context(left)?,
         () = stops.next() => bail!(left),
     }
-    bail!("stopped; the topic {topic} is deleted")
+    bail!("interrupted; topic {topic} was deleted")
 }

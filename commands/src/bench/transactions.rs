@@ -1,4 +1,4 @@
-//! Transactions one after another, by several producers at once.
+//! Benchmarks back-to-back transactions from concurrent producers.
 
 use super::latencies::Latencies;
 use super::topic::LoadTopic;
@@ -20,30 +20,30 @@ use tokio::time::Instant;
 pub struct Transactions {
     #[command(flatten)]
     topic: LoadTopic,
-    /// Producers with a transactional id each
+    /// Number of producers, each with its own transactional id
     #[arg(long, default_value = "1", value_parser = clap::value_parser!(u32).range(1..=1_000))]
     producers: u32,
-    /// Records of a transaction, spread over the partitions
+    /// Records per transaction, spread over the partitions
     #[arg(long, default_value = "100", value_parser = clap::value_parser!(u32).range(1..))]
     size: u32,
-    /// How long the value of each record is
+    /// Size of each record value
     #[arg(long, default_value = "100", value_name = "SIZE", value_parser = amounts::record_bytes)]
     record_bytes: u32,
-    /// How long they go on
+    /// Duration of the measurement
     #[arg(long, default_value = "10", value_parser = amounts::some_seconds)]
     seconds: u64,
-    /// Seconds before, that do not count
+    /// Warm-up time in seconds, excluded from the results
     #[arg(long, default_value = "0", value_name = "SECONDS", value_parser = amounts::seconds)]
     warm_up: u64,
 }
 
-/// What one producer did in the time that counts.
+/// One producer's results in the measured period.
 #[derive(Debug, Default)]
 struct Done {
     transactions: u64,
-    /// From `begin` to the answer to `commit`.
+    /// Time from `begin` to the response to `commit`.
     whole: Latencies,
-    /// Of `commit`, which first waits for the records.
+    /// Duration of `commit`, which first waits for the records to be acknowledged.
     commits: Latencies,
 }
 
@@ -63,11 +63,12 @@ impl Transactions {
             let config = ProducerConfig::default().with_transactional_id(id);
             Producer::new(client.clone(), config)
         });
-        let producers = try_join_all(producers).await.context("make producers")?;
+        let producers = try_join_all(producers).await.context("create producers")?;
         let from = Instant::now() + Duration::from_secs(self.warm_up);
         let until = from + Duration::from_secs(self.seconds);
         let topic: Arc<str> = topic.into();
-        // They end with this future: who stops the load deletes its topic.
+        // The tasks are aborted with this future, because an interrupted benchmark deletes its
+        // topic.
         let mut loads = JoinSet::new();
         for producer in producers {
             let load = Load {
@@ -114,7 +115,7 @@ impl Transactions {
     }
 }
 
-/// One producer's.
+/// The workload of one producer.
 struct Load {
     producer: Producer,
     topic: Arc<str>,
@@ -134,9 +135,9 @@ impl Load {
             let transaction = self.producer.begin().await?;
             for number in 0..self.size {
                 let value = value(self.record_bytes, &mut noise);
-                // Keys spread them over the partitions in every transaction.
+                // Keys spread the records of every transaction over the partitions.
                 let record = Record::new(self.topic.clone(), value).with_key(number.to_string());
-                // What becomes of it is told by `commit`.
+                // `commit` reports any delivery error.
                 transaction.send(record).await?;
             }
             let sent = Instant::now();

@@ -1,4 +1,4 @@
-//! `tidelog broker decommission`: everything a broker holds moves to the others.
+//! `tidelog broker decommission`: moves all of a broker's replicas to other brokers.
 
 use super::maintenance::is_on;
 use crate::amounts;
@@ -10,33 +10,33 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 use tidelog_client::{Admin, ConfigChange, ConfigResource, PartitionInfo, Reassignment};
 
-/// The setting of a broker; any tool that alters settings can set it.
+/// A broker setting, so any tool that alters settings can set it.
 const SETTING: &str = "broker.decommission";
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
-/// Lines of progress are at least this far apart.
+/// Minimum interval between progress lines.
 const TELL_INTERVAL: Duration = Duration::from_secs(2);
-/// How long the broker may take to tell what it holds.
+/// Timeout for describing the broker's log directories.
 const ASK_LIMIT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Args)]
 pub struct Decommission {
     id: i32,
-    /// Let the broker stay after all; it gets back its share
+    /// Cancel the decommission; the broker gets its share of the replicas back
     #[arg(long)]
     cancel: bool,
-    /// Return at once; the same command without this shows how far it is
+    /// Return immediately; run the command again without this option to see progress
     #[arg(long, conflicts_with = "cancel")]
     no_wait: bool,
-    /// Stop waiting after this many seconds; it goes on all the same
+    /// Stop waiting after this many seconds; the decommission continues
     #[arg(long, conflicts_with = "cancel", value_name = "SECONDS", value_parser = amounts::seconds)]
     wait: Option<u64>,
 }
 
 impl Decommission {
-    /// Asks for it, if nobody did, and shows how far it is until the broker holds nothing.
+    /// Starts the decommission if necessary and reports progress until the broker has no replicas.
     ///
     /// # Errors
-    /// When no other broker could take what it holds, or when `--wait` is over.
+    /// Fails if the remaining brokers cannot take the replicas, or if `--wait` expires.
     pub async fn run(self, admin: &Admin, json: bool) -> Result<()> {
         let id = self.id;
         let resource = ConfigResource::Broker(id);
@@ -44,7 +44,10 @@ impl Decommission {
             let change = ConfigChange::Delete(SETTING.to_owned());
             admin.alter_configs(&resource, &[change], false).await?;
             return tell(json, &json!({"broker": id, "decommission": false}), || {
-                format!("broker {id} stays; it gets back its share of the replicas")
+                format!(
+                    "decommission of broker {id} cancelled; it will get its share of the \
+                     replicas back"
+                )
             });
         }
         check(admin, id).await?;
@@ -53,7 +56,8 @@ impl Decommission {
         if self.no_wait {
             return tell(json, &json!({"broker": id, "decommission": true}), || {
                 format!(
-                    "broker {id} is being emptied; run this again without --no-wait to see how far it is"
+                    "broker {id} is being decommissioned; run this again without --no-wait to \
+                     see progress"
                 )
             });
         }
@@ -62,12 +66,12 @@ impl Decommission {
     }
 }
 
-/// Moves and topics are asked for one after the other. A move that begins in between makes a
-/// partition look as if it had more replicas than it will, so that a refusal takes several looks.
+/// Reassignments and topics are fetched in separate requests. A reassignment that starts in between
+/// inflates a partition's replica count, so the check fails only after this many attempts.
 const LOOKS: usize = 3;
 
-/// Whether the others can take everything; nothing is checked of a broker that is being emptied
-/// already.
+/// Checks that the other brokers can take all replicas. Skipped if the broker is already being
+/// decommissioned.
 async fn check(admin: &Admin, id: i32) -> Result<()> {
     let brokers = admin.describe_cluster().await?.brokers;
     let living: Vec<i32> = brokers.iter().map(|broker| broker.id).collect();
@@ -88,7 +92,8 @@ async fn check(admin: &Admin, id: i32) -> Result<()> {
     }
     let (topic, most) = found.unwrap_or_default();
     bail!(
-        "topic {topic} has {most} replicas, and without broker {id} only {staying} brokers stay; add a broker first"
+        "topic {topic} has {most} replicas, but only {staying} brokers would remain without \
+         broker {id}; add a broker first"
     )
 }
 
@@ -100,8 +105,8 @@ async fn check_majorities(admin: &Admin, id: i32, living: &[i32]) -> Result<()> 
             let up = replicas.iter().filter(|r| living.contains(r)).count();
             if replicas.contains(&id) && partition.leader.is_none() && up * 2 <= replicas.len() {
                 bail!(
-                    "broker {id} is down, and {}-{} cannot move with {up} of its {} replicas up; \
-                     start the broker, or delete the topic",
+                    "broker {id} is down, and {}-{} cannot be reassigned with {up} of its {} \
+                     replicas up; start the broker or delete the topic",
                     topic.name,
                     partition.index,
                     replicas.len()
@@ -112,13 +117,14 @@ async fn check_majorities(admin: &Admin, id: i32, living: &[i32]) -> Result<()> 
     Ok(())
 }
 
-/// A topic on broker `id` with more replicas than brokers stay, and how many.
+/// Finds a topic on broker `id` with more replicas than remaining brokers, and returns its replica
+/// count.
 async fn too_many_replicas(
     admin: &Admin,
     id: i32,
     staying: usize,
 ) -> Result<Option<(String, usize)>> {
-    // Until a move has ended, the replicas that go are among the partition's.
+    // Until a reassignment completes, the replica list still includes the replicas being removed.
     let moves = admin.list_reassignments(None).await?;
     for topic in admin.list_topics().await? {
         let held = topic.partitions.iter().filter(|p| p.replicas.contains(&id));
@@ -137,16 +143,16 @@ async fn too_many_replicas(
     Ok(None)
 }
 
-/// Whether a broker is being emptied; one that does not tell is not.
+/// Whether a broker is being decommissioned; `false` if it does not report the setting.
 async fn leaves(admin: &Admin, id: i32) -> bool {
     is_on(admin, id, SETTING).await == Some(true)
 }
 
-/// What a broker still holds.
+/// The replicas that remain on a broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Held {
     partitions: usize,
-    /// None while the broker does not answer.
+    /// `None` while the broker does not respond.
     bytes: Option<u64>,
 }
 
@@ -172,8 +178,8 @@ async fn watch(admin: &Admin, id: i32, limit: Option<Duration>, json: bool) -> R
     while now.partitions > 0 {
         if limit.is_some_and(|limit| started.elapsed() >= limit) {
             bail!(
-                "broker {id} still holds {} partitions after {} s; it goes on being emptied. If the number stays the \
-                 same, the brokers' logs say why",
+                "broker {id} still hosts {} partitions after {} s; the decommission continues. \
+                 If the number does not decrease, check the broker logs",
                 now.partitions,
                 started.elapsed().as_secs()
             );
@@ -194,7 +200,8 @@ async fn watch(admin: &Admin, id: i32, limit: Option<Duration>, json: bool) -> R
     let line = json!({"broker": id, "partitions_left": 0, "bytes_left": 0, "seconds_left": 0});
     tell(json, &line, || {
         format!(
-            "broker {id} holds nothing any more: `tidelog broker unregister {id}` takes it out of the cluster"
+            "broker {id} has no replicas left; run `tidelog broker unregister {id}` to remove \
+             it from the cluster"
         )
     })
 }
@@ -210,7 +217,8 @@ fn describe(id: i32, held: Held, seconds: Option<f64>) -> String {
     )
 }
 
-/// From what went so far: of the bytes, or of the partitions where bytes say nothing.
+/// Estimates the remaining time from the bytes moved so far, or from the partition count if the
+/// bytes show no progress.
 fn time_left(first: Held, now: Held, elapsed: Duration) -> Option<Duration> {
     let share = |first: u64, now: u64| {
         let gone = first.checked_sub(now).filter(|gone| *gone > 0)?;
@@ -241,10 +249,10 @@ mod tests {
         let after = Duration::from_secs(10);
         let left = |first, now| time_left(first, now, after).map(|left| left.as_secs());
         let start = held(10, Some(1000));
-        assert_eq!(left(start, start), None, "nothing went yet");
+        assert_eq!(left(start, start), None, "nothing has moved yet");
         assert_eq!(left(start, held(9, Some(500))), Some(10));
         assert_eq!(left(start, held(5, None)), Some(10));
-        // Producers wrote more than what went.
+        // Producers wrote more bytes than were moved.
         assert_eq!(left(start, held(8, Some(1200))), Some(40));
     }
 }

@@ -1,4 +1,4 @@
-//! `tidelog broker maintenance`: leadership leaves a broker before it is restarted, and stays away.
+//! `tidelog broker maintenance`: moves leadership off a broker before a restart and keeps it off.
 
 use anyhow::{Result, bail};
 use clap::ValueEnum;
@@ -7,10 +7,10 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 use tidelog_client::{Admin, ConfigChange, ConfigResource, TopicInfo};
 
-/// The setting of a broker; any tool that alters settings can set it.
+/// A broker setting, so any tool that alters settings can set it.
 const SETTING: &str = "broker.maintenance";
 const LOOK_INTERVAL: Duration = Duration::from_millis(300);
-/// How long another broker may take to tell its settings for `broker list`.
+/// Timeout for reading a broker's settings for `broker list`.
 const ASK_LIMIT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -19,10 +19,11 @@ pub enum Switch {
     Off,
 }
 
-/// Switches, and waits until the broker leads nothing that another replica could lead.
+/// Turns maintenance mode on or off. When on, waits until the broker leads no partition that
+/// another replica could lead.
 ///
 /// # Errors
-/// When that takes longer than `limit`; the broker stays in maintenance.
+/// Fails if that takes longer than `limit`; the broker stays in maintenance.
 pub async fn switch(
     admin: &Admin,
     id: i32,
@@ -53,7 +54,7 @@ pub async fn switch(
     } else {
         writeln!(
             out,
-            "broker {id} is not in maintenance; leadership comes back by itself"
+            "broker {id} is not in maintenance; leadership will return automatically"
         )?;
     }
     Ok(())
@@ -68,8 +69,9 @@ async fn wait_until_gone(admin: &Admin, id: i32, limit: Duration) -> Result<usiz
         }
         if Instant::now() >= deadline {
             bail!(
-                "broker {id} still leads {} partitions that others could lead, after {} s; it stays \
-                 in maintenance, `tidelog cluster status` shows which replicas are behind",
+                "broker {id} still leads {} partitions that other replicas could lead after {} \
+                 s; it stays in maintenance. `tidelog cluster status` shows under-replicated \
+                 partitions",
                 led.movable,
                 limit.as_secs()
             );
@@ -78,11 +80,11 @@ async fn wait_until_gone(admin: &Admin, id: i32, limit: Duration) -> Result<usiz
     }
 }
 
-/// What a broker leads.
+/// Counts of the partitions that a broker leads.
 #[derive(Debug, PartialEq, Eq)]
 struct Led {
     total: usize,
-    /// Where another broker has a replica that is in sync.
+    /// Partitions with an in-sync replica on another broker.
     movable: usize,
 }
 
@@ -101,12 +103,12 @@ fn led_by(topics: &[std::sync::Arc<TopicInfo>], id: i32) -> Led {
     )
 }
 
-/// Whether a broker is in maintenance; `None` when it does not tell, or knows no such thing.
+/// Whether a broker is in maintenance; `None` if it does not respond or lacks the setting.
 pub async fn state(admin: &Admin, id: i32) -> Option<bool> {
     is_on(admin, id, SETTING).await
 }
 
-/// Whether a setting of a broker is `true`; `None` when it does not tell, or knows no such thing.
+/// Whether a broker setting is `true`; `None` if the broker does not respond or lacks the setting.
 pub async fn is_on(admin: &Admin, id: i32, setting: &str) -> Option<bool> {
     let resource = ConfigResource::Broker(id);
     let asked = tokio::time::timeout(ASK_LIMIT, admin.describe_configs(&resource));

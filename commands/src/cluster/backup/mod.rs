@@ -1,11 +1,11 @@
-//! `tidelog cluster backup` and `restore`: topics with their records and settings, the settings of
-//! brokers and groups, committed offsets, queue progress, users, ACLs and quotas, in a folder.
+//! `tidelog cluster backup` and `restore`. A backup is a directory with topics (records and
+//! settings), broker and group settings, committed offsets, queue progress, users, ACLs and quotas.
 //!
-//! [`manifest`] describes the folder, with a checksum of every file, and [`records`] is the format of
-//! a partition's file. [`take`] writes a backup and [`restore`] brings it into a cluster, where
-//! [`translate`] finds the new offsets. [`access`], [`broker_settings`], [`groups`], [`queues`] and
-//! [`limits`] decide what else a restore writes. Both commands use the Kafka protocol, so they also
-//! work with Apache Kafka, except for users.
+//! [`manifest`] describes the directory, with a checksum of every file, and [`records`] is the
+//! format of a partition's file. [`take`] writes a backup and [`restore`] loads it into a cluster,
+//! where [`translate`] finds the new offsets. [`access`], [`broker_settings`], [`groups`],
+//! [`queues`] and [`limits`] decide what else a restore writes. Both commands use the Kafka
+//! protocol, so they also work with Apache Kafka, except for users.
 
 mod access;
 mod broker_settings;
