@@ -1,12 +1,12 @@
-//! Where the clients of a rule come from: everywhere (`*`), an IP address, or a network such as
-//! `10.0.0.0/8`, which Kafka's rules have since 4.4.
+//! The host of an ACL: any host (`*`), an IP address, or a network such as `10.0.0.0/8`, which
+//! Kafka supports since 4.4.
 
 use std::net::IpAddr;
 
-/// Everywhere.
+/// The wildcard host.
 const ANY: &str = "*";
 
-/// Whether a rule with that host is for a client at that address.
+/// Whether the ACL host `host` matches a client at `address`.
 pub fn covers(host: &str, address: IpAddr) -> bool {
     if host == ANY || host.parse() == Ok(address) {
         return true;
@@ -25,12 +25,12 @@ pub fn covers(host: &str, address: IpAddr) -> bool {
     })
 }
 
-/// Whether rules may have such a host. As in Kafka, only networks have to make sense.
+/// Whether `host` is valid in an ACL. As in Kafka, only networks are checked for syntax.
 pub fn is_sayable(host: &str) -> bool {
     !host.is_empty() && (!host.contains('/') || network(host).is_some())
 }
 
-/// A network, and how many bits its addresses begin with.
+/// Parses CIDR notation into the network address and the prefix length.
 fn network(host: &str) -> Option<(IpAddr, u32)> {
     let (network, bits) = host.split_once('/')?;
     let network: IpAddr = network.parse().ok()?;

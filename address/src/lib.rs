@@ -1,5 +1,5 @@
-//! Addresses as people write them: one reader for every setting and every command. [`hosts`] are
-//! those and networks, as rules name them.
+//! Parses `HOST:PORT` addresses for all settings and commands. [`hosts`] matches the hosts and
+//! networks of ACLs.
 
 #![warn(missing_docs)]
 
@@ -9,22 +9,22 @@ use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
 use std::str::FromStr;
 
-/// The one name of a Kafka listener that is known: of connections without encryption and login.
+/// The only Kafka listener name accepted here: connections without encryption or authentication.
 const PLAINTEXT: &str = "PLAINTEXT";
-/// What Kafka means by a listener without a host.
+/// Kafka binds a listener without a host to all interfaces.
 const EVERY_ADDRESS: &str = "0.0.0.0";
 
-/// A host and a port. Read from `HOST:PORT` or Kafka's `PLAINTEXT://HOST:PORT`, an IPv6 host being
-/// in brackets; shown as `HOST:PORT`.
+/// A host and a port. Parsed from `HOST:PORT` or Kafka's `PLAINTEXT://HOST:PORT`, with an IPv6 host
+/// in brackets. Displayed as `HOST:PORT`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Address {
-    /// A name or an IP address, without brackets.
+    /// A host name or an IP address, without brackets.
     pub host: String,
-    /// 0: any that is free.
+    /// The TCP port; 0 means any free port.
     pub port: u16,
 }
 
-/// Why a text is no address, and what to write instead.
+/// Explains why a text is not a valid address and how to correct it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AddressError(String);
 
@@ -37,21 +37,22 @@ impl fmt::Display for AddressError {
 impl std::error::Error for AddressError {}
 
 impl Address {
-    /// A place to listen at: as any other address, but that the host may be left out. It means
-    /// every address of the machine.
+    /// Parses a bind address. Unlike in other addresses, the host may be omitted, which means all
+    /// interfaces.
     ///
     /// # Errors
-    /// What is wrong with the text.
+    /// Fails if the text is not a valid address.
     pub fn of_listener(text: &str) -> Result<Address, AddressError> {
         read(text, Some(EVERY_ADDRESS))
     }
 
-    /// Stands for every address of a machine (`0.0.0.0` or `::`): nobody can connect to it.
+    /// Whether the host is the wildcard address (`0.0.0.0` or `::`), which clients cannot connect
+    /// to.
     pub fn is_unspecified(&self) -> bool {
         self.ip().is_some_and(|ip| ip.is_unspecified())
     }
 
-    /// Reaches the machine that it is used on, whichever that is.
+    /// Whether the host is `localhost` or a loopback address.
     pub fn is_loopback(&self) -> bool {
         self.host == "localhost" || self.ip().is_some_and(|ip| ip.is_loopback())
     }
@@ -83,20 +84,20 @@ fn read(text: &str, host_if_none: Option<&str>) -> Result<Address, AddressError>
     let wrong = |reason: String| Err(AddressError(reason));
     let text = text.trim();
     if text.contains(',') {
-        return wrong("these are several addresses: give one".to_owned());
+        return wrong("multiple addresses are not allowed: give one".to_owned());
     }
     let text = match text.split_once("://") {
         Some((name, rest)) if name.eq_ignore_ascii_case(PLAINTEXT) => rest,
         Some((name, rest)) => {
             return wrong(format!(
-                "{name}:// is not known, only {PLAINTEXT}://, which may be left out: write \"{rest}\""
+                "{name}:// is not supported, only the optional {PLAINTEXT}://: write \"{rest}\""
             ));
         }
         None => text,
     };
     let is_ipv6 = |host: &str| host.parse::<Ipv6Addr>().is_ok();
-    let no_port = |host: &str| wrong(format!("it has no port: write \"{host}:PORT\""));
-    let no_host = |port: &str| wrong(format!("it has no host: write \"HOST:{port}\""));
+    let no_port = |host: &str| wrong(format!("missing port: write \"{host}:PORT\""));
+    let no_host = |port: &str| wrong(format!("missing host: write \"HOST:{port}\""));
     let (host, port) = match text.rsplit_once(':') {
         Some((host, port)) if !host.starts_with('[') || host.ends_with(']') => (host, port),
         _ if text.is_empty() => return no_port("HOST"),
@@ -112,7 +113,7 @@ fn read(text: &str, host_if_none: Option<&str>) -> Result<Address, AddressError>
     }
     let Ok(port) = port.parse::<u16>() else {
         return wrong(format!(
-            "\"{port}\" is no port, which is a number up to 65535: write \"{host}:PORT\""
+            "invalid port \"{port}\", expected a number up to 65535: write \"{host}:PORT\""
         ));
     };
     let host = match host_if_none {
@@ -121,7 +122,7 @@ fn read(text: &str, host_if_none: Option<&str>) -> Result<Address, AddressError>
         _ if is_host => bare,
         _ => {
             return wrong(format!(
-                "\"{bare}\" is neither a name nor an IP address: write \"HOST:{port}\""
+                "\"{bare}\" is neither a host name nor an IP address: write \"HOST:{port}\""
             ));
         }
     };

@@ -1,13 +1,14 @@
-//! Dates and times as people write them (ISO 8601, the part of it in RFC 3339).
+//! Parses and formats dates and times (the RFC 3339 subset of ISO 8601).
 
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Milliseconds since 1970 of `YYYY-MM-DD`, or of `YYYY-MM-DDTHH:MM[:SS[.FFF]]` with `Z`, `+HH:MM`,
-/// `-HH:MM` or nothing behind it; a space does for the `T`. Nothing means UTC, as it does to
-/// `kafka-consumer-groups`. None for any other text, and for days and times that do not exist.
+/// Parses `YYYY-MM-DD` or `YYYY-MM-DDTHH:MM[:SS[.FFF]]` into milliseconds since the Unix epoch. The
+/// time may be followed by `Z`, `+HH:MM` or `-HH:MM`, and a space may replace the `T`. A time
+/// without an offset is UTC, as in `kafka-consumer-groups`. Returns `None` for any other text and
+/// for dates and times that do not exist.
 pub fn parse_ms(text: &str) -> Option<i64> {
     let in_utc = || {
         TimeZone::UTC
@@ -19,13 +20,14 @@ pub fn parse_ms(text: &str) -> Option<i64> {
     Some(instant.as_nanosecond().div_euclid(1_000_000) as i64)
 }
 
-/// `2026-12-20T13:30:00.000Z`. None when the year has more than four digits.
+/// Formats a timestamp as `2026-12-20T13:30:00.000Z`. Returns `None` if the year has more than four
+/// digits.
 pub fn rfc3339(ms: i64) -> Option<String> {
     let instant = Timestamp::from_millisecond(ms).ok()?;
     Some(format!("{instant:.3}"))
 }
 
-/// Milliseconds since 1970.
+/// The current time in milliseconds since the Unix epoch.
 pub fn now_ms() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     since.map_or(0, |since| since.as_millis() as i64)
@@ -47,7 +49,7 @@ mod tests {
             ("2026-11-25T08:00:36-05:30", 1_795_613_436_000),
             ("1969-12-31T23:59:59Z", -1_000),
             ("2026-11-25 13:30:36", 1_795_613_436_000),
-            // A leap second counts as the one before it.
+            // A leap second is treated as the preceding second.
             ("2016-12-31T23:59:60Z", 1_483_228_799_000),
         ] {
             assert_eq!(parse_ms(text), Some(ms), "{text}");

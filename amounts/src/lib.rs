@@ -1,9 +1,9 @@
-//! Sizes, durations and times as people write them: one reader for every setting and every command.
+//! Parses human-readable sizes, durations and times for all settings and commands.
 //!
-//! Kafka's settings are plain numbers whose unit is in the setting's name. [`plain_number`] makes
-//! that number of `7d` or `1GiB`; [`duration_ms`] and [`size_bytes`] are for amounts that are no
-//! settings. [`date_time`] reads points in time, [`place`] places in a partition, and [`limits`] what
-//! quotas allow.
+//! Kafka's settings are plain numbers whose unit is part of the setting's name. [`plain_number`]
+//! converts `7d` or `1GiB` to that number; [`duration_ms`] and [`size_bytes`] parse amounts outside
+//! settings. [`date_time`] parses points in time, [`place`] positions in a partition, and
+//! [`limits`] quota values.
 
 #![warn(missing_docs)]
 
@@ -15,7 +15,8 @@ pub use place::{Place, place};
 
 use std::fmt;
 
-/// Milliseconds, the longest first. `M` alone stands for nothing: it may mean months.
+/// Duration units in milliseconds, longest first. An upper-case `M` is rejected because it could
+/// mean months.
 const DURATIONS: &[(&[&str], u64)] = &[
     (&["w", "week", "weeks"], 604_800_000),
     (&["d", "day", "days"], 86_400_000),
@@ -25,7 +26,8 @@ const DURATIONS: &[(&[&str], u64)] = &[
     (&["ms", "millisecond", "milliseconds"], 1),
 ];
 
-/// Bytes, the largest first. `MB` is a million and `M` is `MiB`, as `dd` and `truncate` have it.
+/// Size units in bytes, largest first. As in `dd` and `truncate`, `MB` is a million and `M` is
+/// `MiB`.
 const SIZES: &[(&[&str], u64)] = &[
     (&["t", "tib"], 1 << 40),
     (&["tb"], 1_000_000_000_000),
@@ -38,11 +40,11 @@ const SIZES: &[(&[&str], u64)] = &[
     (&["b", "byte", "bytes"], 1),
 ];
 
-/// Digits behind the point that are read: more cannot make a whole number of any unit.
+/// Maximum number of decimal places that are parsed; more cannot yield a whole number in any unit.
 const MAX_DECIMALS: usize = 12;
 
-/// Why a text is no amount, and what to write instead. It begins with "must be", so that a
-/// setting's or an option's name can stand before it.
+/// Explains why a text is not a valid amount and how to correct it. The message begins with "must
+/// be", so that it can follow the name of a setting or an option.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AmountError(String);
 
@@ -54,15 +56,15 @@ impl fmt::Display for AmountError {
 
 impl std::error::Error for AmountError {}
 
-/// What the plain number of a setting counts.
+/// The unit of a setting's plain number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Unit {
-    /// Of so many milliseconds, and its name.
+    /// The length of the unit in milliseconds, and its name.
     Time(u64, &'static str),
     Bytes,
 }
 
-/// By the end of the setting's name, where Kafka says it.
+/// Units by the suffix of the setting's name, following Kafka's naming convention.
 const UNITS: &[(&str, Unit)] = &[
     (".ms", Unit::Time(1, "milliseconds")),
     (".seconds", Unit::Time(1_000, "seconds")),
@@ -80,12 +82,13 @@ fn unit_of(setting: &str) -> Option<Unit> {
     fitting.next().map(|&(_, unit)| unit)
 }
 
-/// The number that stands for `value`, where `setting` counts time or bytes and `value` is written
-/// with units: 604800000 for `7d` as `retention.ms`. `None` for all else, plain numbers included:
-/// what holds for those says who keeps the setting.
+/// Converts `value` to a plain number if `setting` is a duration or a size and `value` has units:
+/// `7d` as `retention.ms` gives 604800000. Returns `None` otherwise, also for plain numbers, which
+/// the owner of the setting validates.
 ///
 /// # Errors
-/// When `value` is neither a number nor an amount, or no whole number of what the setting counts.
+/// Fails if `value` is neither a number nor an amount, or is not a whole number in the setting's
+/// unit.
 pub fn plain_number(setting: &str, value: &str) -> Result<Option<i64>, AmountError> {
     let Some(unit) = unit_of(setting) else {
         return Ok(None);
@@ -106,10 +109,12 @@ pub fn plain_number(setting: &str, value: &str) -> Result<Option<i64>, AmountErr
     }
 }
 
-/// Milliseconds of a duration such as `90s`, `7d`, `1.5 hours` or `1h30m`, larger units first.
+/// Parses a duration such as `90s`, `7d`, `1.5 hours` or `1h30m` into milliseconds. Larger units
+/// must come first.
 ///
 /// # Errors
-/// When the text is no duration, no whole number of milliseconds, or too long for an `i64`.
+/// Fails if the text is not a duration, is not a whole number of milliseconds, or overflows an
+/// `i64`.
 pub fn duration_ms(text: &str) -> Result<i64, AmountError> {
     let wrong = || {
         let example =
@@ -132,10 +137,11 @@ pub fn duration_ms(text: &str) -> Result<i64, AmountError> {
     i64::try_from(sum).map_err(|_| too_large())
 }
 
-/// Bytes of a size such as `512 KiB`, `10 MB`, `1.5G` or `1GiB`, in any case of letters.
+/// Parses a size such as `512 KiB`, `10 MB`, `1.5G` or `1GiB` into bytes. Units are
+/// case-insensitive.
 ///
 /// # Errors
-/// When the text is no size, no whole number of bytes, or too large for an `i64`.
+/// Fails if the text is not a size, is not a whole number of bytes, or overflows an `i64`.
 pub fn size_bytes(text: &str) -> Result<i64, AmountError> {
     let wrong = || {
         let example = "must be a number with a unit of size (B, kB, MB, GB, TB; KiB, MiB, GiB, TiB), \
@@ -149,7 +155,7 @@ pub fn size_bytes(text: &str) -> Result<i64, AmountError> {
 }
 
 fn too_large() -> AmountError {
-    AmountError(format!("must be less: {} is the largest number", i64::MAX))
+    AmountError(format!("must be smaller: the maximum is {}", i64::MAX))
 }
 
 /// A number with its unit.
@@ -160,7 +166,7 @@ struct Part<'a> {
 }
 
 impl<'a> Part<'a> {
-    /// The first part of `text`, and what is behind it, without blanks.
+    /// Splits `text` into its first part and the remainder, skipping whitespace.
     fn split(text: &'a str) -> Option<(Part<'a>, &'a str)> {
         let end_of = |text: &str, belongs: fn(char) -> bool| {
             text.find(|c| !belongs(c)).unwrap_or(text.len())
@@ -188,7 +194,7 @@ impl<'a> Part<'a> {
             .any(|name| self.unit.eq_ignore_ascii_case(name))
     }
 
-    /// The number times `factor`, which `name` are counted in.
+    /// Multiplies the number by `factor`. `name` is the unit of the result, for error messages.
     fn times(&self, factor: u64, name: &str) -> Result<u64, AmountError> {
         let decimals = self.decimals.trim_end_matches('0');
         let not_whole = || AmountError(format!("must be a whole number of {name}"));
@@ -296,7 +302,7 @@ mod tests {
             read("leader.replication.throttled.rate", "10 MB"),
             Some(10_000_000)
         );
-        // Left to who keeps the setting, whatever it is.
+        // Plain values are left to the owner of the setting, valid or not.
         for plain in ["604800000", "-1", " 17 ", "", "1.5", "99999999999999999999"] {
             assert_eq!(read("retention.ms", plain), None, "{plain}");
         }
@@ -306,8 +312,8 @@ mod tests {
         assert!(said("segment.bytes", "7d").contains("10MB or 1GiB"));
     }
 
-    /// Cargo sets the seed of all property tests (`.cargo/config.toml`): a change that is not at
-    /// fault is not failed by cases that nobody has tried before.
+    /// Cargo sets the seed of all property tests (`.cargo/config.toml`), so that an unrelated
+    /// change does not fail on newly generated cases.
     #[test]
     fn property_tests_draw_the_same_cases_each_time() {
         assert_ne!(ProptestConfig::default().rng_seed, RngSeed::Random);
@@ -320,7 +326,8 @@ mod tests {
             ..ProptestConfig::default()
         })]
 
-        /// Any choice of units, in order, with and without blanks, is the sum of its parts.
+        /// Any combination of units, in order, with or without spaces, parses to the sum of its
+        /// parts.
         #[test]
         fn a_duration_is_the_sum_of_its_parts(
             counts in proptest::collection::vec(proptest::option::of(0u32..1_000), DURATIONS.len()),
@@ -339,7 +346,7 @@ mod tests {
             prop_assert_eq!(duration_ms(&text).ok(), expected, "{}", text);
         }
 
-        /// Decimals are exact: what is read is what integers say, or refused.
+        /// Decimals are exact: the result equals integer arithmetic, or the text is rejected.
         #[test]
         fn a_size_is_exact_or_refused(whole in 0u64..5_000, thousandths in 0u64..1_000, unit in 0..SIZES.len()) {
             let (names, bytes) = SIZES[unit];
@@ -349,7 +356,7 @@ mod tests {
             prop_assert_eq!(size_bytes(&text).ok(), expected, "{}", text);
         }
 
-        /// No text breaks the reader, and none without a digit is an amount.
+        /// No text makes the parser panic, and a text without a digit is never an amount.
         #[test]
         fn any_text_is_read_or_refused(text in "[ 0-9.a-zA-Zµ٣-]{0,12}") {
             let has_digit = text.contains(|c: char| c.is_ascii_digit());

@@ -1,21 +1,22 @@
-//! What quotas limit, as people write it.
+//! Parses and formats quota values.
 
 use crate::size_bytes;
 
-/// Any amount above nothing.
+/// Parses a number greater than zero.
 ///
 /// # Errors
-/// What it must be, as for all of these.
+/// Returns a message that describes the expected value, as do the other parsers in this module.
 pub fn positive(text: &str) -> Result<f64, String> {
     let number = text.trim().parse::<f64>().ok();
     let number = number.filter(|number| number.is_finite() && *number > 0.0);
-    number.ok_or_else(|| "must be a number above 0; `quota remove` takes limits back".to_owned())
+    number
+        .ok_or_else(|| "must be a number above 0; use `quota remove` to remove a quota".to_owned())
 }
 
-/// A whole number above nothing.
+/// Parses a whole number greater than zero.
 ///
 /// # Errors
-/// What it must be.
+/// Returns a message that describes the expected value.
 pub fn whole(text: &str) -> Result<f64, String> {
     let number = positive(text)?;
     if number.fract() != 0.0 {
@@ -24,18 +25,18 @@ pub fn whole(text: &str) -> Result<f64, String> {
     Ok(number)
 }
 
-/// `50%`, or `50`.
+/// Parses `50%` or `50`.
 ///
 /// # Errors
-/// What it must be.
+/// Returns a message that describes the expected value.
 pub fn percentage(text: &str) -> Result<f64, String> {
     positive(text.trim().trim_end_matches('%'))
 }
 
-/// Bytes a second: `10MB`, `10MB/s`.
+/// Parses a rate in bytes per second: `10MB` or `10MB/s`.
 ///
 /// # Errors
-/// What it must be.
+/// Returns a message that describes the expected value.
 pub fn rate(text: &str) -> Result<f64, String> {
     let text = text.trim().trim_end_matches("/s");
     if !text.contains(char::is_alphabetic) {
@@ -48,7 +49,7 @@ pub fn rate(text: &str) -> Result<f64, String> {
     }
 }
 
-/// The shortest way to write so many bytes exactly.
+/// Formats `bytes` in the shortest form that is exact.
 pub fn size(bytes: f64) -> String {
     const UNITS: [(f64, &str); 6] = [
         (1e9, "GB"),

@@ -1,23 +1,22 @@
-//! Places in a partition as people name them: one reader for commands and pages, so that what is
-//! learnt with one holds for the others.
+//! Parses positions in a partition. Commands and console pages share this parser, so they accept
+//! the same syntax.
 
 use crate::{date_time, duration_ms};
 
-/// What the reader takes, for messages.
-const FORMS: &str = "give earliest, latest, now, an offset, -N, a time such as 2026-12-20 or \
-                     2026-12-20T13:30:00+01:00, @MILLISECONDS since 1970, or a time ago such as 5m, \
-                     1h30m or 7d";
+/// The accepted forms, for error messages.
+const FORMS: &str = "use earliest, latest, now, an offset, -N, a time such as 2026-12-20 or \
+     2026-12-20T13:30:00+01:00, @MILLISECONDS since 1970, or a time ago such as 5m, 1h30m or 7d";
 
-/// A place in a partition.
+/// A position in a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Place {
-    /// The first record that is kept.
+    /// The first retained record.
     Earliest,
     /// After the last record.
     Latest,
-    /// 0 or more.
+    /// An absolute offset, 0 or greater.
     Offset(i64),
-    /// Milliseconds since 1970.
+    /// A timestamp in milliseconds since the Unix epoch.
     Time(i64),
     /// `+N`.
     Forward(i64),
@@ -27,10 +26,10 @@ pub enum Place {
     Ago(i64),
 }
 
-/// Reads one. Words are taken in any case; a number is always an offset.
+/// Parses a position. Keywords are case-insensitive; a plain number is always an offset.
 ///
 /// # Errors
-/// When it names none: what does.
+/// Returns a message that lists the accepted forms.
 pub fn place(text: &str) -> Result<Place, String> {
     let number = |text: &str| text.parse::<i64>().ok().filter(|&number| number >= 0);
     let after = |sign: char| number(text.strip_prefix(sign)?);
@@ -47,5 +46,5 @@ pub fn place(text: &str) -> Result<Place, String> {
         .or_else(|| number(text).map(Place::Offset))
         .or_else(|| duration_ms(text).ok().map(Place::Ago))
         .or_else(|| time().map(Place::Time))
-        .ok_or_else(|| format!("it names no place; {FORMS}"))
+        .ok_or_else(|| format!("invalid position; {FORMS}"))
 }

@@ -1,7 +1,8 @@
-//! A fetch answered from the log: batches of several partitions read and put together as one
-//! response.
+//! Benchmarks a fetch served from the log: reading the batches of several partitions and encoding
+//! one response.
 //!
-//! `cargo bench -p tidelog-broker --bench fetch`: writes to the disk of the target folder.
+//! `cargo bench -p tidelog-broker --bench fetch` writes to the disk that holds the target
+//! directory.
 
 use criterion::{BenchmarkId, Criterion, criterion_group, criterion_main};
 use kafka_protocol::messages::TopicName;
@@ -66,7 +67,7 @@ fn answer(logs: &[PartitionLog]) -> Reply {
 }
 
 fn assemble(criterion: &mut Criterion) {
-    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder");
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a temporary directory");
     let mut group = criterion.benchmark_group("fetch assembly");
     for count in [1, 6, 100] {
         let open = |partition: i32| {

@@ -1,4 +1,5 @@
-//! A request's frame decoded as a connection does it: header, version, counts, body.
+//! Benchmarks decoding a request frame as a connection does: header, version, bounds check and
+//! body.
 //!
 //! `cargo bench -p tidelog-broker --bench frame`
 

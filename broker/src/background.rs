@@ -1,10 +1,10 @@
-//! Work that gives way to requests: handshakes and logins of new connections, and what the port for
-//! HTTP serves.
+//! Low-priority work: TLS handshakes and authentication of new connections, and requests to the
+//! HTTP port.
 //!
-//! Thousands of clients may come back at once, and a search may read gigabytes. Who produces and
-//! consumes meanwhile is not to wait behind that. So it has threads of its own, and the system lets
-//! others go first when processors are scarce. It still gets a tenth of what a request would, so
-//! that a busy broker lets clients in, too.
+//! Thousands of clients may reconnect at once, and a search may read gigabytes. Producers and
+//! consumers must not wait behind that work, so it runs on its own threads, which the scheduler
+//! deprioritizes when CPU is scarce. These threads still get a tenth of the CPU share of a request
+//! thread, so that a busy broker keeps accepting clients.
 
 use rustix::process::setpriority_process;
 use std::sync::LazyLock;
@@ -12,10 +12,11 @@ use std::thread::available_parallelism;
 use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
 use tokio::task::JoinSet;
 
-/// A thread with this much more gets a tenth of the processor beside one without.
+/// A thread whose nice value is higher by this much gets a tenth of the CPU time of a competing
+/// thread.
 const NICENESS: i32 = 10;
 
-/// For all brokers of this process, for as long as it lives.
+/// Shared by all brokers in this process, for the lifetime of the process.
 static THREADS: LazyLock<Option<Runtime>> = LazyLock::new(|| {
     let runtime = Builder::new_multi_thread()
         .worker_threads(available_parallelism().map_or(1, usize::from))
@@ -24,19 +25,19 @@ static THREADS: LazyLock<Option<Runtime>> = LazyLock::new(|| {
         .enable_all()
         .build();
     runtime
-        .inspect_err(|error| tracing::warn!("no threads for background work: {error}"))
+        .inspect_err(|error| tracing::warn!("cannot start background threads: {error}"))
         .ok()
 });
 
 fn give_way() {
-    // To Linux a thread is a process of its own here.
+    // On Linux, this call sets the priority of the calling thread only.
     if let Err(error) = setpriority_process(None, NICENESS) {
-        tracing::debug!("background work gives way to nobody: {error}");
+        tracing::debug!("cannot lower the priority of a background thread: {error}");
     }
 }
 
-/// Where background work is done. A runtime with one thread, such as a test's or a simulation's,
-/// keeps it.
+/// The runtime for background work. A single-threaded runtime, such as a test's or a simulation's,
+/// runs the work itself.
 pub fn threads() -> Handle {
     let here = Handle::current();
     match (here.runtime_flavor(), &*THREADS) {
@@ -45,19 +46,19 @@ pub fn threads() -> Handle {
     }
 }
 
-/// Does `work` in the background. It ends when nobody waits for it any more.
+/// Runs `work` on the background runtime. Dropping the returned future cancels the work.
 ///
 /// # Panics
-/// When `work` does.
+/// Panics if `work` panics.
 pub async fn in_background<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> T {
-    // A set takes its tasks with it when it is dropped.
+    // A `JoinSet` aborts its tasks when it is dropped.
     let mut tasks = JoinSet::new();
     tasks.spawn_on(work, &threads());
     match tasks.join_next().await {
         Some(Ok(done)) => done,
         Some(Err(error)) => match error.try_into_panic() {
             Ok(panic) => std::panic::resume_unwind(panic),
-            // The process is ending.
+            // The process is shutting down.
             Err(_) => std::future::pending().await,
         },
         None => unreachable!("there is one task"),

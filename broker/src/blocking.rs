@@ -1,9 +1,9 @@
-//! Work that takes long, done where it is asked for.
+//! Runs long synchronous work on the calling thread.
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-/// Does `work` here, after this worker's other tasks were taken off it. In a runtime with one
-/// thread, such as a test's, there is nobody to take them.
+/// Runs `work` on this thread after moving the worker's other tasks to another thread. A
+/// single-threaded runtime, such as a test's, has no other thread, so `work` is called directly.
 pub fn blocking<T>(work: impl FnOnce() -> T) -> T {
     let threads = Handle::try_current().map(|h| h.runtime_flavor());
     match threads {

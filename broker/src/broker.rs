@@ -1,4 +1,4 @@
-//! What request handlers reach, whatever protocol they speak.
+//! The services available to the request handlers of every protocol.
 
 use crate::cluster::Cluster;
 use crate::coordinator::Coordinator;
@@ -35,33 +35,33 @@ pub struct Broker {
     /// Consumer groups and committed offsets.
     pub groups: Arc<Coordinator<GroupShard>>,
     pub transactions: Arc<Coordinator<TransactionShard>>,
-    /// Queues of share groups.
+    /// The share partitions of share groups.
     pub shares: Arc<Shares>,
-    /// Who may do what.
+    /// The authorizer.
     pub access: Arc<AccessControl>,
     pub audit: Audit,
-    /// What clients have used of their quotas.
+    /// Quota usage of clients.
     pub quotas: Arc<Ledger>,
-    /// Transactional batches whose transaction is being looked up.
+    /// Transactional batches that wait for transaction verification.
     pub verifier: Arc<Verifier>,
-    /// Of the listeners that have it.
+    /// TLS state of the listeners that use TLS.
     pub tls: Vec<Arc<Tls>>,
-    /// Of the listeners that have a login.
+    /// The listeners that require SASL authentication.
     pub gates: Vec<Arc<Gate>>,
     pub passwords: Passwords,
-    /// Large answers to other brokers.
+    /// Large responses that other brokers have yet to fetch.
     pub unfetched: Unfetched,
-    /// Metrics of clients.
+    /// Client metrics.
     pub telemetry: Arc<Telemetry>,
-    /// Where somebody wants them.
+    /// Record tracing, if enabled.
     pub traces: Option<Arc<Traces>>,
-    /// What it remembers of the last hour.
+    /// Statistics of the last hour.
     pub figures: Figures,
 }
 
 impl Broker {
-    /// Whether it can tell what somebody may do. After its start it only knows the rules of before,
-    /// until a majority has told it what has changed.
+    /// Whether the broker can authorize `principal`. After a start, its ACLs may be stale until it
+    /// has caught up with the metadata quorum.
     pub fn can_judge(&self, principal: &Principal) -> bool {
         !self.access.is_on() || self.has_caught_up() || self.access.is_super_user(principal)
     }

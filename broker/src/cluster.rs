@@ -1,5 +1,4 @@
-//! What most of a broker needs: who it is, its settings, its replicas, and what it knows of the
-//! others.
+//! The state that most modules need: the broker's id, settings, replicas and cluster metadata.
 
 use crate::config::{BrokerConfig, LiveSettings, Settings};
 use crate::data_dir::DataDir;
@@ -13,16 +12,17 @@ use std::time::Duration;
 use tidelog_replication::{BrokerId, Node};
 use tokio::sync::watch;
 
-/// This broker's part in its cluster.
+/// This broker's view of its cluster.
 pub struct Cluster {
     pub id: BrokerId,
-    /// What the broker was started with.
+    /// The configuration that the broker was started with.
     pub config: Arc<BrokerConfig>,
     pub(crate) settings: Arc<LiveSettings>,
     pub node: Arc<Node>,
     /// The newest applied metadata; replaced as a whole by the metadata state machine.
     pub metadata: Arc<ArcSwap<MetadataImage>>,
-    /// Metadata index up to which this broker's replicas are open; 0 before the first time.
+    /// Metadata index up to which this broker's replicas have been opened; 0 until they are first
+    /// opened.
     pub opened_index: AtomicU64,
     pub(crate) registered: watch::Sender<bool>,
     pub(crate) catch_up: StartupCatchUp,
@@ -30,8 +30,8 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// The settings in force now, of this broker and of topics: those that can change while it
-    /// runs. Ask once for each request, after the metadata.
+    /// The current dynamic settings of this broker and of topics. Load them once per request, after
+    /// the metadata.
     pub fn settings(&self) -> Arc<Settings> {
         self.settings.load()
     }
@@ -47,9 +47,9 @@ impl Cluster {
         })
     }
 
-    /// Waits until this broker has registered since its start, and so knows all that the metadata
-    /// group had committed before: until then a topic may seem to be missing. False after `limit`:
-    /// without a majority a broker tells what it knows.
+    /// Waits until this broker has registered since its start, and has therefore applied everything
+    /// that the metadata group had committed before. Until then, a topic may appear to be missing.
+    /// Returns `false` after `limit`; without a quorum, the broker serves the metadata that it has.
     pub async fn knows_the_metadata(&self, limit: Duration) -> bool {
         let mut registered = self.registered.subscribe();
         let registered = tokio::time::timeout(limit, registered.wait_for(|r| *r)).await;

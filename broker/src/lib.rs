@@ -1,29 +1,30 @@
-//! The broker: what clients speak, metadata and coordination over `tidelog-replication`.
+//! The broker: client protocols, metadata and coordination on top of `tidelog-replication`.
 //!
-//! A request comes in by [`listeners`], is understood by one of the [`protocols`], and is answered
-//! by [`partitions`], a [`coordinator`] or [`metadata`]. The rooms:
+//! A request arrives through [`listeners`], is decoded by one of the [`protocols`], and is served
+//! by [`partitions`], a [`coordinator`] or [`metadata`]. The modules:
 //!
-//! - [`start`] starts and stops all of it. [`cluster`] is what most rooms need: id, settings,
-//!   replicas, metadata; [`broker`] what request handlers reach besides.
-//! - [`listeners`] admit clients and know whose each connection is; [`security`] what that allows.
-//! - [`protocols`] turn bytes into questions and answers; [`protocols::kafka`] has one file an API.
-//! - [`quotas`] say how much of a broker each client may use.
-//! - [`partitions`] write and read records.
-//! - [`metadata`] is what all brokers agree on (brokers, topics, settings), and what keeps this
-//!   broker's replicas as that says.
-//! - [`coordinator`] runs state machines over internal topics: groups and transactions.
-//! - [`shares`] are queues: they hand out records to the members of share groups.
-//! - [`upkeep`] is what a broker does by itself: retention, compaction, balance.
-//! - [`config`] has the settings and where each came from; [`data_dir`] the folder and whose it is.
-//! - `background` is where that is done which has to give way to requests.
-//! - [`sorted`] is how what is copied at each change of the metadata is kept.
-//! - [`peer_calls`] are what brokers ask each other besides replication.
-//! - [`front_end`] is what pages for browsers stand on: who their user is, and the cluster as that
-//!   user sees it.
-//! - [`figures`] are what a broker remembers of the last hour, for those pages.
-//! - To look in from outside: [`http`] serves [`health`] and [`metrics`]; [`telemetry`] takes
-//!   metrics of clients, [`traces`] tell a collector what became of records, [`log_levels`] says
-//!   how much is logged.
+//! - [`start`] starts and stops the broker. [`cluster`] holds what most modules need: id, settings,
+//!   replicas and metadata. [`broker`] adds the services that request handlers use.
+//! - [`listeners`] accept connections and track the principal of each; [`security`] authenticates
+//!   and authorizes them.
+//! - [`protocols`] decode requests and encode responses; [`protocols::kafka`] has one file per API.
+//! - [`quotas`] limit how much of a broker each client may use.
+//! - [`partitions`] append and read records.
+//! - [`metadata`] is the replicated cluster state (brokers, topics, settings), and reconciles this
+//!   broker's replicas with it.
+//! - [`coordinator`] runs state machines on internal topics: groups and transactions.
+//! - [`shares`] implements queues, which deliver records to the members of share groups.
+//! - [`upkeep`] runs the periodic tasks: retention, compaction and balancing.
+//! - [`config`] holds the settings and their sources; [`data_dir`] manages the data directory and
+//!   its identity.
+//! - `background` runs low-priority work that must yield to requests.
+//! - [`sorted`] has the collections for data that is copied on every metadata change.
+//! - [`peer_calls`] are the inter-broker requests other than replication.
+//! - [`front_end`] supports the web console: it authenticates users and gives each an authorized
+//!   view of the cluster.
+//! - [`figures`] keeps the last hour of statistics for the console.
+//! - Observability: [`http`] serves [`health`] and [`metrics`], [`telemetry`] receives client
+//!   metrics, [`traces`] exports record traces to a collector, and [`log_levels`] controls logging.
 
 mod background;
 mod blocking;
@@ -55,8 +56,8 @@ pub mod telemetry;
 pub mod traces;
 pub mod upkeep;
 
-/// On an asynchronous function: returns its future in a box. Its code is then compiled with this
-/// crate, and not again with each crate that awaits it.
+/// Attribute that makes an async function return a boxed future. The function is then compiled once
+/// in this crate, instead of again in each crate that awaits it.
 pub(crate) use async_recursion::async_recursion as boxed;
 
 pub use broker::Broker;

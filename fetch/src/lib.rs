@@ -1,9 +1,9 @@
-//! Gets and posts small documents by HTTP/1.1, such as the keys and tokens of an identity provider.
+//! An HTTP/1.1 client for small documents, such as the keys and tokens of an identity provider.
 //!
-//! A [`Fetcher`] has limits of time and size, so that a server that hangs or never ends does no
-//! harm, and knows by which [`Authorities`] servers with `https:` are trusted. It follows
-//! redirects of a GET on the same host, and uses the proxy in `HTTPS_PROXY`, `HTTP_PROXY` or
-//! `ALL_PROXY` unless `NO_PROXY` lists the host.
+//! A [`Fetcher`] limits time and response size, so that a hanging server or an endless response
+//! does no harm, and verifies `https:` servers against its [`TrustRoots`]. It follows redirects of
+//! a GET on the same host, and uses the proxy in `HTTPS_PROXY`, `HTTP_PROXY` or `ALL_PROXY` unless
+//! `NO_PROXY` lists the host.
 
 #![warn(missing_docs)]
 
@@ -34,60 +34,60 @@ const USER_AGENT: HeaderValue =
 const REDIRECTS: [u16; 5] = [301, 302, 303, 307, 308];
 const REDIRECTS_MAX: usize = 5;
 
-/// Why there is no answer. Addresses are shown without what follows a `?`.
+/// Why a request got no response. URLs are shown without their query string.
 #[derive(Debug, thiserror::Error)]
 pub enum FetchError {
-    /// No address of anything that can be got.
-    #[error("\"{url}\" is no address: {reason}")]
+    /// The URL is invalid.
+    #[error("invalid URL \"{url}\": {reason}")]
     Address {
-        /// As it was given.
+        /// The URL as it was given.
         url: String,
-        /// What is wrong with it.
+        /// Why the URL is invalid.
         reason: String,
     },
-    /// The authorities cannot be read.
+    /// The CA certificates cannot be loaded.
     #[error("{0}")]
     Authorities(String),
-    /// There was no connection, or it broke.
+    /// The connection could not be established, or it broke.
     #[error("{url}: {reason}")]
     Connection {
-        /// What was asked for.
+        /// The requested URL.
         url: String,
-        /// As the system or the library says it.
+        /// The error message of the operating system or the library.
         reason: String,
     },
-    /// The time was over.
-    #[error("{url} did not answer within {limit:?}")]
+    /// The request timed out.
+    #[error("{url} did not respond within {limit:?}")]
     Time {
-        /// What was asked for.
+        /// The requested URL.
         url: String,
-        /// Of time.
+        /// The timeout.
         limit: Duration,
     },
-    /// The answer is longer than allowed.
-    #[error("{url} answers with more than {limit} bytes")]
+    /// The response body exceeds the size limit.
+    #[error("the response from {url} exceeds {limit} bytes")]
     Size {
-        /// What was asked for.
+        /// The requested URL.
         url: String,
-        /// In bytes.
+        /// The size limit in bytes.
         limit: usize,
     },
 }
 
-/// What a server said.
+/// An HTTP response.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Answer {
-    /// Such as 200.
+    /// The status code, such as 200.
     pub status: u16,
-    /// Where it says that the document is, if not there.
+    /// The `Location` header of a redirect.
     pub location: Option<String>,
     /// How long the server asks the client to wait before it retries.
     pub retry_after: Option<Duration>,
-    /// The document.
+    /// The response body.
     pub body: Bytes,
 }
 
-/// Without the document, which may be a secret.
+/// Omits the body, which may be a secret.
 impl std::fmt::Debug for Answer {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{} with {} bytes", self.status, self.body.len())
@@ -95,10 +95,10 @@ impl std::fmt::Debug for Answer {
 }
 
 impl Answer {
-    /// The document of an answer that is none but a success.
+    /// Returns the body if the status is 200 OK.
     ///
     /// # Errors
-    /// What the server said instead.
+    /// Returns a message with the status, and the redirect target if there is one.
     pub fn document(self) -> Result<Bytes, String> {
         let status = match StatusCode::from_u16(self.status) {
             Ok(StatusCode::OK) => return Ok(self.body),
@@ -106,45 +106,46 @@ impl Answer {
             Err(_) => self.status.to_string(),
         };
         Err(match self.location {
-            Some(location) => format!("the answer is {status}: ask {location:?} instead"),
-            None => format!("the answer is {status}"),
+            Some(location) => format!("HTTP status {status}: use {location:?} instead"),
+            None => format!("HTTP status {status}"),
         })
     }
 }
 
-/// Whether `url` is an address that can be asked.
+/// Checks that `url` is a valid `http:` or `https:` URL.
 ///
 /// # Errors
-/// What is wrong with it.
+/// Fails with the reason why the URL is invalid.
 pub fn check(url: &str) -> Result<(), FetchError> {
     Url::parse(url).map(drop)
 }
 
-/// Gets documents.
+/// An HTTP client with a timeout and a response size limit.
 #[derive(Debug, Clone)]
 pub struct Fetcher {
-    /// Who vouches for servers.
+    /// The CAs that server certificates are verified against.
     pub authorities: Authorities,
-    /// For all of it, from the look-up of the name on.
+    /// Timeout for the whole request, including name resolution.
     pub time_max: Duration,
-    /// Of an answer.
+    /// Maximum size of a response body.
     pub bytes_max: usize,
 }
 
 impl Fetcher {
-    /// Gets what is at `url`, which begins with `http:` or `https:`.
+    /// Sends a GET request to `url`, which begins with `http:` or `https:`.
     ///
     /// # Errors
-    /// When there is no answer within the limits. One that is no success is an [`Answer`], too.
+    /// Fails if no response arrives within the limits. An error status is returned as an
+    /// [`HttpResponse`].
     pub async fn get(&self, url: &str) -> Result<Answer, FetchError> {
         self.ask(&Matcher::from_env(), Method::GET, url, &[], Bytes::new())
             .await
     }
 
-    /// Posts `body` to `url`, with headers as pairs of name and value.
+    /// Posts `body` to `url`, with `headers` as name-value pairs.
     ///
     /// # Errors
-    /// As [`Fetcher::get`].
+    /// See [`Fetcher::get`].
     pub async fn post(
         &self,
         url: &str,
@@ -176,7 +177,7 @@ impl Fetcher {
             loop {
                 let answer = self.send(proxies, &method, &url, headers, body.clone());
                 let answer = answer.await?;
-                // A POST carries credentials, which go only where the settings say.
+                // A POST carries credentials, which must be sent only to the configured URL.
                 let follows = method == Method::GET
                     && REDIRECTS.contains(&answer.status)
                     && redirects < REDIRECTS_MAX;
@@ -237,7 +238,7 @@ impl Fetcher {
         self.exchange(stream, request, url).await
     }
 
-    /// One question and its answer.
+    /// Sends one request on `stream` and reads the response.
     async fn exchange(
         &self,
         stream: impl AsyncRead + AsyncWrite + Unpin,
@@ -258,7 +259,8 @@ impl Fetcher {
         });
         tokio::select! {
             answer = &mut asking => answer,
-            // What it has read is still to be taken; if it failed, that is said there, too.
+            // Data that the connection has read is still to be consumed; a failure is reported
+            // there too.
             _ = &mut connection => asking.await,
         }
     }
@@ -301,7 +303,7 @@ fn delay(value: &HeaderValue, now: SystemTime) -> Option<Duration> {
     Some(date.duration_since(now).unwrap_or_default())
 }
 
-/// hyper says what went wrong in the cause only.
+/// hyper reports the details of a failure only in the error's source.
 fn with_cause(error: &dyn Error) -> String {
     match error.source() {
         Some(cause) => format!("{error}: {cause}"),

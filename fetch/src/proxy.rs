@@ -11,7 +11,7 @@ use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use tokio::net::TcpStream;
 use tower::ServiceExt as _;
 
-/// The way to one server.
+/// The route to one server: direct or through a proxy.
 pub struct Route<'a> {
     url: &'a Url,
     proxy: Option<Intercept>,

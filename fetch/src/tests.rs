@@ -17,7 +17,7 @@ const FETCHER: Fetcher = Fetcher {
     bytes_max: 100,
 };
 
-/// Reads a request up to `end` and gives `answer`; the task has what it read.
+/// Reads a request up to `end`, writes `response`, and returns the request.
 async fn talk(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     (end, answer): (&str, &str),
@@ -29,7 +29,7 @@ async fn talk(
     String::from_utf8(read).unwrap()
 }
 
-/// A server for one question, and its port.
+/// Starts a server for one request and returns its port.
 async fn serve(end: &'static str, answer: String) -> (u16, JoinHandle<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -87,7 +87,7 @@ async fn another_place_is_told_and_not_asked() {
     let answer = FETCHER.get(&format!("http://127.0.0.1:{port}")).await;
     let refused = answer.unwrap().document().unwrap_err();
     assert!(
-        refused.contains("ask \"https://b/keys\" instead"),
+        refused.contains("use \"https://b/keys\" instead"),
         "{refused}"
     );
 }
@@ -165,7 +165,10 @@ async fn a_server_is_trusted_by_its_authority_only() {
     let refused = get(&stranger.pem()).await.unwrap_err();
     assert!(refused.contains("certificate"), "{refused}");
     let refused = get("").await.unwrap_err();
-    assert!(refused.contains("ca.pem has no certificate"), "{refused}");
+    assert!(
+        refused.contains("ca.pem contains no PEM certificate"),
+        "{refused}"
+    );
     served.abort();
 }
 

@@ -1,4 +1,4 @@
-//! Whom to trust with `https:`.
+//! Certificate verification for `https:` servers.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -11,13 +11,13 @@ use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 
-/// Who signs the certificates of servers that are trusted. Read anew for each connection: they
-/// change, and connections are rare.
+/// The CAs that sign trusted server certificates. They are reloaded for each connection, because
+/// they change and connections are rare.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Authorities {
-    /// Those of the system; `SSL_CERT_FILE` and `SSL_CERT_DIR` stand for others.
+    /// The system's trust store; `SSL_CERT_FILE` and `SSL_CERT_DIR` override it.
     System,
-    /// Those in a PEM file.
+    /// The certificates in a PEM file.
     File(PathBuf),
 }
 
@@ -46,8 +46,8 @@ impl Authorities {
                     let errors = found.errors.iter().map(|error| format!(": {error}"));
                     let errors: String = errors.collect();
                     return Err(format!(
-                        "the system has no certificates of authorities (install ca-certificates, \
-                         or name a PEM file){errors}"
+                        "no CA certificates found in the system trust store (install \
+                         ca-certificates, or specify a PEM file){errors}"
                     ));
                 }
                 Ok(roots)
@@ -63,7 +63,7 @@ impl Authorities {
                     added.map_err(|error| format!("{shown}: {error}"))?;
                 }
                 if roots.is_empty() {
-                    return Err(format!("{shown} has no certificate in PEM"));
+                    return Err(format!("{shown} contains no PEM certificate"));
                 }
                 Ok(roots)
             }

@@ -1,4 +1,4 @@
-//! Addresses of documents.
+//! URL parsing and redirect resolution.
 
 use crate::FetchError;
 use hyper::Uri;
@@ -6,7 +6,7 @@ use hyper::http::uri::Scheme;
 use std::fmt;
 use std::net::IpAddr;
 
-/// An address with `http:` or `https:`.
+/// An `http:` or `https:` URL.
 #[derive(Debug, Clone)]
 pub struct Url(Uri);
 
@@ -19,11 +19,11 @@ impl Url {
         let shown = text.split('?').next().unwrap_or_default();
         let (scheme, rest) = shown.split_once("://").unwrap_or_default();
         if !["http", "https"].contains(&scheme) {
-            return Err(wrong(shown, "write it with http:// or https://"));
+            return Err(wrong(shown, "must start with http:// or https://"));
         }
         let authority = rest.split('/').next().unwrap_or_default();
         if let Some((_, host)) = authority.rsplit_once('@') {
-            let reason = "leave out what stands before the @";
+            let reason = "remove the user information before the @";
             return Err(wrong(&format!("{scheme}://…@{host}"), reason));
         }
         let uri = text.parse::<Uri>();
@@ -69,7 +69,7 @@ impl Url {
         self.0.scheme() == Some(&Scheme::HTTPS)
     }
 
-    /// A name or an IP address, without brackets.
+    /// A host name or an IP address, without brackets.
     pub fn host(&self) -> &str {
         let host = self.0.host().unwrap_or_default();
         host.trim_start_matches('[').trim_end_matches(']')
@@ -87,13 +87,13 @@ impl Url {
             .map_or("", |authority| authority.as_str())
     }
 
-    /// With what follows a `?`.
+    /// The path, including the query string.
     pub fn path(&self) -> &str {
         self.0.path_and_query().map_or("/", |path| path.as_str())
     }
 }
 
-/// Without what follows a `?`, which may be a secret.
+/// Omits the query string, which may be a secret.
 impl fmt::Display for Url {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let scheme = self.0.scheme_str().unwrap_or_default();
@@ -122,14 +122,14 @@ mod tests {
     #[test]
     fn what_is_no_address_is_told_without_secrets() {
         for (text, reason) in [
-            ("", "is no address"),
+            ("", "invalid URL"),
             ("ftp://a", "http://"),
             ("HTTPS://a", "https://"),
-            ("https:///k", "is no address"),
-            ("https://ann:s ecret@a/k", "leave out"),
+            ("https:///k", "invalid URL"),
+            ("https://ann:s ecret@a/k", "remove the user"),
             ("a.example/k", "http://"),
-            ("https://ann:secret@a/k?secret", "leave out"),
-            ("http:// /?secret", "is no address"),
+            ("https://ann:secret@a/k?secret", "remove the user"),
+            ("http:// /?secret", "invalid URL"),
         ] {
             let refused = Url::parse(text).unwrap_err().to_string();
             let is_told = refused.contains(reason) && !refused.contains("ecret");

@@ -1,4 +1,5 @@
-//! Any bytes as a journal file: no panic, and without damage what comes back is contiguous.
+//! Reads arbitrary bytes as a journal file. The reader must not panic, and the recovered entries
+//! must be contiguous unless it reports corruption.
 
 use std::sync::Once;
 use tidelog_storage::journal::{Recovered, read_journal_bytes};
@@ -10,7 +11,8 @@ static CHECKED: Once = Once::new();
 pub fn look(data: &[u8]) {
     CHECKED.call_once(check_wrapping);
     check(&read_journal_bytes(data));
-    // Checksums keep random bytes away from the records: hand them over within valid ones.
+    // Checksums stop random bytes from reaching the record parser, so also wrap the bytes in a
+    // valid file.
     check(&read_journal_bytes(&file_with(data)));
 }
 
@@ -46,7 +48,8 @@ fn file_with(payload: &[u8]) -> Vec<u8> {
     file
 }
 
-/// The wrapping must keep up with the format, or nothing behind the checksums is tried any more.
+/// Checks that `file_with` matches the current format; otherwise nothing behind the checksums would
+/// be fuzzed.
 fn check_wrapping() {
     let mut vote = vec![2];
     vote.extend_from_slice(&7_u64.to_le_bytes());

@@ -1,4 +1,5 @@
-//! Any bytes as a produced record batch: no panic, and what is accepted keeps its promises.
+//! Validates arbitrary bytes as a produced record batch. Validation must not panic, and an accepted
+//! batch must be consistent with its header.
 
 use tidelog_storage::batch::{
     HEADER_BYTES, LENGTH_PREFIX_BYTES, batch_crc, for_each_record, validate_produced,
@@ -9,7 +10,7 @@ const MAX_BYTES: usize = 1 << 20;
 pub fn look(data: &[u8]) {
     judge(data);
     if data.len() >= HEADER_BYTES {
-        // Length, magic and checksum as they should be, so that the rest is reached.
+        // Fix up the length, magic and checksum, so that the later checks are reached.
         let mut batch = data.to_vec();
         let length = (batch.len() - LENGTH_PREFIX_BYTES) as i32;
         batch[8..12].copy_from_slice(&length.to_be_bytes());

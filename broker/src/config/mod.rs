@@ -1,9 +1,10 @@
-//! Settings: from built-in defaults, a file, the environment and `--set`; and those that are set
-//! while brokers run, for a topic, a group, a broker or all of them.
+//! Configuration. Startup settings come from built-in defaults, a file, the environment and
+//! `--set`. Dynamic settings are set at runtime for a topic, a group, one broker or all brokers.
 //!
-//! Request handlers take what holds now from
-//! [`Cluster::settings`](crate::cluster::Cluster::settings): `settings.topic(&topic)` is a topic's
-//! [`TopicConfig`], resolved when something in it changes and shared by all who ask.
+//! Request handlers get the current values from
+//! [`Cluster::settings`](crate::cluster::Cluster::settings). `settings.topic(&topic)` returns a
+//! topic's [`TopicConfig`], which is resolved when one of its inputs changes and is shared by all
+//! callers.
 
 mod addresses;
 pub mod bearer;
@@ -62,7 +63,7 @@ impl std::fmt::Display for Source {
     }
 }
 
-/// A setting that cannot be used.
+/// An unknown or invalid setting, or an unreadable configuration file.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
     #[error("unknown setting \"{name}\" ({source_text}){}", hint(.name, .nearest))]
@@ -80,7 +81,7 @@ pub enum ConfigError {
     },
     #[error("{path}: {reason}")]
     File { path: String, reason: String },
-    #[error("--set {0}: write it as NAME=VALUE")]
+    #[error("--set {0}: expected NAME=VALUE")]
     Assignment(String),
 }
 
@@ -94,7 +95,7 @@ fn hint(name: &str, nearest: &Option<String>) -> String {
 }
 
 impl ConfigError {
-    /// Says where in its file the setting stands.
+    /// Adds the setting's line number in the file to the error.
     fn at_line(mut self, line: usize) -> ConfigError {
         if let ConfigError::Unknown { source_text, .. } | ConfigError::Invalid { source_text, .. } =
             &mut self
@@ -108,16 +109,16 @@ impl ConfigError {
 /// Effective settings of one broker.
 #[derive(Debug, Clone)]
 pub struct BrokerConfig {
-    /// Those that hold from the start on. What can change later is in [`Settings`].
+    /// Settings that are fixed at startup. Dynamic settings are in [`Settings`].
     pub fixed: FixedValues,
     values: BTreeMap<&'static str, (Secret, Source)>,
-    /// Of single listeners, by their whole names.
+    /// Per-listener overrides, by full name.
     of_listeners: BTreeMap<String, (Secret, Source)>,
     /// The file that the settings were read from.
     file: Option<PathBuf>,
-    /// Lines of the file's settings.
+    /// The line number of each setting in the file.
     lines: BTreeMap<String, usize>,
-    /// What became of each line, where the file is Apache Kafka's.
+    /// How each line was interpreted, if the file is an Apache Kafka properties file.
     pub kafkas: Vec<kafka::Line>,
 }
 
@@ -138,10 +139,10 @@ impl Default for BrokerConfig {
 }
 
 impl BrokerConfig {
-    /// Layers the sources: `--set` over the environment over the file over the defaults.
+    /// Merges the sources in order of precedence: `--set`, the environment, the file, the defaults.
     ///
     /// # Errors
-    /// The first unknown or unusable setting.
+    /// Fails on the first unknown or invalid setting.
     pub fn load(
         file: Option<&Path>,
         environment: impl Iterator<Item = (String, String)>,
@@ -192,7 +193,7 @@ impl BrokerConfig {
         Ok(())
     }
 
-    /// Checks that a file of Kafka's asks for nothing that is not there.
+    /// Checks that a Kafka properties file does not require an unsupported feature.
     fn check_kafkas(&self, path: &Path) -> Result<(), ConfigError> {
         let is_given = |name: &str| self.source(name) != &Source::Default;
         kafka::check(&self.kafkas, is_given).map_err(|reason| ConfigError::File {
@@ -201,7 +202,7 @@ impl BrokerConfig {
         })
     }
 
-    /// Sets one value after checking it.
+    /// Validates and sets one value.
     pub fn put(&mut self, name: &str, value: &str, source: Source) -> Result<(), ConfigError> {
         if let Some((name, setting)) = per_listener::find(name) {
             let kept = written(setting, value);
@@ -220,7 +221,7 @@ impl BrokerConfig {
         let kept = written(setting, value);
         let kept = kept.map_err(|reason| invalid(name, value, &source, reason))?;
         if setting.scope == Scope::Static && !self.fixed.set(setting.name, &kept) {
-            let reason = "cannot be read".to_owned();
+            let reason = "cannot be parsed".to_owned();
             return Err(invalid(name, value, &source, reason));
         }
         self.values.insert(setting.name, (kept.into(), source));
@@ -241,20 +242,20 @@ impl BrokerConfig {
         tls::check(self)?;
         login::check(self)?;
         self.collector().map_err(wrong)?;
-        // From a file it would come back with every restart, and no command could end it.
+        // If set in a file, the state would return on every restart, and no command could clear it.
         for (name, command) in [
             (MAINTENANCE, "tidelog broker maintenance N on"),
             (DECOMMISSION, "tidelog broker decommission N"),
         ] {
             if self.given(name) == Some("true") {
-                let reason = format!("is set while the broker runs: {command}");
+                let reason = format!("can only be set while the broker runs: {command}");
                 return Err(wrong((name, reason)));
             }
         }
         group::check_bounds(self).map_err(wrong)
     }
 
-    /// What somebody has given a setting; `None` where it has its default.
+    /// The explicitly configured value of a setting, or `None` if it has its default.
     pub fn given(&self, name: &str) -> Option<&str> {
         let (value, source) = self.values.get(name)?;
         (source != &Source::Default).then(|| value.reveal())
@@ -269,8 +270,8 @@ impl BrokerConfig {
         BrokerId(self.fixed.broker_id)
     }
 
-    /// All settings in order, those of single listeners behind the others: name, value as it may be
-    /// shown, source.
+    /// All settings in order, with per-listener overrides last: name, value (with secrets hidden)
+    /// and source.
     pub fn all(&self) -> impl Iterator<Item = (&str, &str, &Source)> {
         let of_listeners = self.of_listeners.iter().map(|(n, set)| (n.as_str(), set));
         let all = self.values.iter().map(|(n, set)| (*n, set));
@@ -279,16 +280,17 @@ impl BrokerConfig {
     }
 }
 
-/// A broker's setting, and its name as it is kept, which has the listener if it is for one alone.
+/// Looks up a broker setting and its canonical name, which includes the listener for a per-listener
+/// override.
 fn setting_of(name: &str) -> Option<(String, &'static Setting)> {
     let of_broker = || broker_setting(name).map(|setting| (setting.name.to_owned(), setting));
     per_listener::find(name).or_else(of_broker)
 }
 
-/// A value as people may see it.
+/// The value for display, with secrets hidden.
 fn shown<'a>(name: &str, value: &'a str) -> &'a str {
     let setting = setting_of(name);
-    // Kafka has users with their passwords in one that is none here.
+    // `sasl.jaas.config` is not a Tidelog setting, but in Kafka it contains users and passwords.
     let is_secret = setting.map_or(name.ends_with("sasl.jaas.config"), |(_, setting)| {
         setting.kind == Kind::Secret
     });
@@ -308,13 +310,13 @@ fn invalid(name: &str, value: &str, source: &Source, reason: String) -> ConfigEr
     }
 }
 
-/// `TIDELOG_BROKER_ID` stands for `broker.id`.
+/// The environment variable for a setting: `TIDELOG_BROKER_ID` for `broker.id`.
 fn variable_of(name: &str) -> String {
     format!("TIDELOG_{}", name.replace('.', "_").to_uppercase())
 }
 
-/// Other variables with the prefix belong to other programs, such as the command line's
-/// `TIDELOG_BOOTSTRAP`.
+/// The setting for an environment variable. Other variables with the prefix belong to other
+/// programs, such as the CLI's `TIDELOG_BOOTSTRAP`.
 fn setting_of_variable(variable: &str) -> Option<&'static str> {
     let mut names = BROKER.iter().map(|s| s.name);
     names.find(|name| variable_of(name) == variable)
@@ -325,7 +327,7 @@ mod tests {
     use super::*;
 
     fn load(file: &str, env: &[(&str, &str)], set: &[&str]) -> Result<BrokerConfig, ConfigError> {
-        let dir = tempfile::tempdir().expect("temporary folder");
+        let dir = tempfile::tempdir().expect("temporary directory");
         let path = dir.path().join("broker.toml");
         std::fs::write(&path, file).expect("write");
         let env = env.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned()));
@@ -358,9 +360,9 @@ mod tests {
         );
         let error = load("", &[], &["num.partitions=many"]).expect_err("wrong");
         assert!(error.to_string().contains("whole number"), "{error}");
-        let error = load("", &[], &["unclean.leader.election.enable=true"]).expect_err("refused");
+        let error = load("", &[], &["unclean.leader.election.enable=true"]).expect_err("rejected");
         assert!(error.to_string().contains("must be false"), "{error}");
-        let error = load("broker.maintenance = true", &[], &[]).expect_err("refused");
+        let error = load("broker.maintenance = true", &[], &[]).expect_err("rejected");
         assert!(
             error.to_string().contains("while the broker runs"),
             "{error}"
@@ -369,7 +371,7 @@ mod tests {
 
     #[test]
     fn no_secret_is_in_what_developers_print() {
-        let dir = tempfile::tempdir().expect("temporary folder");
+        let dir = tempfile::tempdir().expect("temporary directory");
         let path = dir.path().join("server.properties");
         let file = "listeners=SSL://:9093\nssl.keystore.location=/a.p12\n\
                     ssl.keystore.password=of-store\nlistener.name.ssl.ssl.key.password=of-key\n";
