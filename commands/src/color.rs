@@ -1,10 +1,10 @@
-//! Whether to write in colour: `--color` says it, and `auto` leaves it to `anstream`, which looks
-//! at the terminal, `NO_COLOR`, `CLICOLOR` and `TERM`.
+//! Colour output, as selected by `--color`. `auto` defers to `anstream`, which checks the terminal,
+//! `NO_COLOR`, `CLICOLOR` and `TERM`.
 
 use anstream::{AutoStream, ColorChoice, stream::RawStream};
 use std::io::{stderr, stdout};
 
-/// Heeds what the command line says; without this call it is `auto`.
+/// Applies the choice from the command line. The default is `auto`.
 pub fn choose(choice: clap::ColorChoice) {
     let choice = match choice {
         clap::ColorChoice::Always => ColorChoice::Always,
@@ -14,13 +14,13 @@ pub fn choose(choice: clap::ColorChoice) {
     choice.write_global();
 }
 
-/// Whether what goes to `stream` is to have colours.
+/// Whether output to `stream` should be coloured.
 pub fn on(stream: &impl RawStream) -> bool {
     AutoStream::choice(stream) != ColorChoice::Never
 }
 
-/// Text that others wrote, so that it cannot steer the terminal: control characters are escaped,
-/// but for ends of lines and tabs.
+/// Escapes control characters other than newlines and tabs, so that untrusted text cannot control
+/// the terminal.
 pub fn plain(text: &str) -> String {
     let mut plain = String::with_capacity(text.len());
     for character in text.chars() {
@@ -41,12 +41,12 @@ fn paint(on: bool, code: &str, text: &str) -> String {
     }
 }
 
-/// The heading of a table on standard output.
+/// Styles a table heading for standard output.
 pub fn heading(text: &str) -> String {
     paint(on(&stdout()), "1", text)
 }
 
-/// What begins an error on standard error.
+/// Styles the prefix of an error for standard error.
 pub fn error(text: &str) -> String {
     paint(on(&stderr()), "1;31", text)
 }

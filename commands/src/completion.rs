@@ -1,8 +1,8 @@
-//! `tidelog completion` and `tidelog man`: what shells and `man` know of the commands, written from
-//! the same definitions as the commands themselves.
+//! `tidelog completion` and `tidelog man`: shell completion and man pages, generated from the
+//! command definitions.
 //!
-//! The scripts ask `tidelog` at every press of the key, by a hidden command ([`Complete`]): so they
-//! need not be written anew with another build, and know the names of the cluster.
+//! The scripts call a hidden command ([`Complete`]) on every completion, so they need no
+//! regeneration after an upgrade and can complete names from the cluster.
 
 mod words;
 
@@ -23,11 +23,11 @@ use words::{Expected, Line};
                   tidelog completion powershell >> $PROFILE"
 )]
 pub struct Completion {
-    /// The shell to complete in
+    /// Shell to generate the script for
     shell: Shell,
 }
 
-/// Where the hidden command fails, a file belongs.
+/// If the hidden command fails, the scripts complete file names.
 const BASH: &str = r#"_tidelog() {
     local words
     COMPREPLY=()
@@ -84,8 +84,8 @@ set edit:completion:arg-completer[tidelog] = {|@words|
 }
 "#;
 
-/// Old versions lose double quotes in what they pass on. Without a word it completes names of
-/// files.
+/// Old PowerShell versions drop double quotes from arguments. Without candidates, PowerShell
+/// completes file names.
 const POWERSHELL: &str = r#"Register-ArgumentCompleter -Native -CommandName tidelog -ScriptBlock {
     param($wordToComplete, $commandAst, $cursorPosition)
     $length = $cursorPosition - $commandAst.Extent.StartOffset
@@ -106,21 +106,21 @@ impl Completion {
             Shell::Fish => FISH,
             Shell::Elvish => ELVISH,
             Shell::PowerShell => POWERSHELL,
-            other => bail!("there is no script for {other}"),
+            other => bail!("completion is not supported for {other}"),
         };
         match std::io::stdout().write_all(script.as_bytes()) {
-            // The reader of a pipe had enough.
+            // The reader closed the pipe.
             Err(e) if e.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),
             other => Ok(other?),
         }
     }
 }
 
-/// Prints the words that may stand at the end of a command line, one a line.
+/// Prints the completion candidates for a command line, one per line.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  tidelog complete-words bash -- 'tidelog topic desc'")]
 pub struct Complete {
-    /// The shell that asks
+    /// Shell that requests the completion
     shell: Shell,
     /// The command line up to the cursor
     line: String,
@@ -128,21 +128,21 @@ pub struct Complete {
 
 impl Complete {
     /// # Errors
-    /// When the name of a file belongs there.
+    /// Fails if a file name is expected, so that the shell completes it.
     pub fn run(self, mut command: Command) -> Result<()> {
         command.build();
         let line = Line::read(&command, &self.line);
         let words = match line.expected {
             Expected::Words(words) => words,
-            Expected::File => bail!("the name of a file belongs here"),
+            Expected::File => bail!("a file name is expected here"),
             Expected::Names { names, head, begun } => {
                 let mut listed = Vec::new();
-                // Without a cluster there are no names: that is no error of who types.
+                // An unreachable cluster yields no candidates rather than an error.
                 let _unreachable = output::run(async {
                     listed = names.list(line.target.client()?).await?;
                     Ok(())
                 });
-                // What a cluster makes for itself is seldom meant.
+                // Internal names are offered only after a leading underscore.
                 listed.retain(|name| begun.starts_with('_') || !name.starts_with('_'));
                 listed.retain(|name| !name.contains(char::is_control));
                 words::fitting(
@@ -163,20 +163,20 @@ impl Complete {
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  tidelog man /usr/local/share/man/man1")]
 pub struct Man {
-    /// The folder to write to; made if it is not there
+    /// Directory to write to; created if missing
     folder: PathBuf,
 }
 
 impl Man {
     pub fn run(self, mut command: Command) -> Result<()> {
         let folder = &self.folder;
-        std::fs::create_dir_all(folder).with_context(|| format!("make {}", folder.display()))?;
+        std::fs::create_dir_all(folder).with_context(|| format!("create {}", folder.display()))?;
         command.build();
         write_pages(&command, "tidelog", folder)
     }
 }
 
-/// One page for the command and each of its subcommands.
+/// Writes one page for the command and one for each subcommand.
 fn write_pages(command: &Command, name: &str, folder: &Path) -> Result<()> {
     let page = folder.join(format!("{name}.1"));
     let mut text = Vec::new();

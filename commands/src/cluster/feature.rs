@@ -1,4 +1,4 @@
-//! `tidelog cluster feature`: what the whole cluster may use once all brokers know it.
+//! `tidelog cluster feature`: feature levels, which can be raised once all brokers support them.
 
 use crate::output::Table;
 use anyhow::Result;
@@ -11,20 +11,20 @@ use tidelog_client::Admin;
 #[command(after_help = "Examples:\n  tidelog cluster feature list\n  \
                         tidelog cluster feature set group.version 1")]
 pub enum Feature {
-    /// Show the level of each feature, and what the brokers know
+    /// Show the level of each feature and the range that the brokers support
     #[command(after_help = "Example:\n  tidelog cluster feature list")]
     List,
-    /// Set the level of a feature; refused unless every registered broker knows it
+    /// Set the level of a feature; fails unless every registered broker supports that level
     #[command(after_help = "Example:\n  tidelog cluster feature set group.version 1 --dry-run")]
     Set {
-        /// The feature, as `cluster feature list` shows it
+        /// Feature name, as shown by `cluster feature list`
         name: String,
-        /// The level it shall have
+        /// New level
         level: i16,
-        /// To a lower level than the present one
+        /// Allow a level lower than the current one
         #[arg(long)]
         downgrade: bool,
-        /// Only check whether it could be done
+        /// Only validate the change
         #[arg(long)]
         dry_run: bool,
     },
@@ -60,7 +60,7 @@ impl Feature {
 async fn list(admin: &Admin, json: bool) -> Result<()> {
     let (features, epoch) = admin.describe_features().await?;
     let mut out = std::io::stdout().lock();
-    let mut table = Table::new(["FEATURE", "LEVEL", "KNOWN"]);
+    let mut table = Table::new(["FEATURE", "LEVEL", "SUPPORTED"]);
     for feature in features {
         if json {
             let line = json!({

@@ -1,4 +1,4 @@
-//! `tidelog cluster quorum`: the replicas of the metadata.
+//! `tidelog cluster quorum`: the replicas of the metadata log.
 
 use crate::output::Table;
 use anyhow::Result;
@@ -17,7 +17,7 @@ pub async fn show(admin: &Admin, json: bool) -> Result<()> {
     }
 }
 
-/// Each replica and what it is.
+/// Each replica with its role.
 fn all(quorum: &MetadataQuorum) -> impl Iterator<Item = (&QuorumReplica, &'static str)> {
     let voters = quorum.voters.iter().map(|voter| {
         let leads = voter.id == quorum.leader;
@@ -26,7 +26,7 @@ fn all(quorum: &MetadataQuorum) -> impl Iterator<Item = (&QuorumReplica, &'stati
     voters.chain(quorum.observers.iter().map(|o| (o, "observer")))
 }
 
-/// Records of the leader that a replica lacks.
+/// The number of records by which a replica trails the leader.
 fn lag(quorum: &MetadataQuorum, replica: &QuorumReplica) -> Option<i64> {
     let leader = quorum.voters.iter().find(|v| v.id == quorum.leader)?;
     Some((leader.log_end? - replica.log_end?).max(0))
@@ -43,7 +43,14 @@ fn print_text(quorum: &MetadataQuorum, out: &mut impl Write) -> Result<()> {
         None => "-".to_owned(),
     };
     let number = |n: Option<i64>| n.map_or("-".to_owned(), |n| n.to_string());
-    let mut table = Table::new(["BROKER", "STATUS", "LOG END", "LAG", "HEARD", "CAUGHT UP"]);
+    let mut table = Table::new([
+        "BROKER",
+        "STATUS",
+        "LOG END",
+        "LAG",
+        "LAST FETCH",
+        "CAUGHT UP",
+    ]);
     for (replica, status) in all(quorum) {
         table.row([
             replica.id.to_string(),

@@ -1,4 +1,5 @@
-//! `tidelog cluster status`: brokers and partitions, and whether all of them are served.
+//! `tidelog cluster status`: shows brokers and partitions, and whether all partitions are
+//! available.
 
 use super::trouble::{self, Trouble};
 use crate::amounts;
@@ -15,15 +16,17 @@ use tidelog_client::{
 };
 use tokio::time::{Instant, sleep, timeout};
 
-/// Elections and the last steps of moves take less than this: what is wrong for longer is told.
+/// Elections and the last steps of reassignments take less than this, so only longer-lasting
+/// problems are reported.
 const PASSING: Duration = Duration::from_secs(2);
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
-/// Who waits for longer is told what for.
+/// After waiting this long, the command prints what it is waiting for.
 const SILENCE: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Args)]
 pub struct Show {
-    /// Wait until all is well, so many seconds at most; also for brokers that do not run yet
+    /// Wait up to this many seconds for the cluster to become healthy, including for brokers to
+    /// start
     #[arg(long, value_name = "SECONDS", value_parser = amounts::seconds)]
     wait: Option<u64>,
 }
@@ -40,12 +43,12 @@ impl Show {
         }
         let problems = status.problems();
         if !problems.is_empty() {
-            bail!("the cluster is not well: {}", problems.join("; "));
+            bail!("the cluster is unhealthy: {}", problems.join("; "));
         }
         Ok(())
     }
 
-    /// What there is to see once all is well, or nobody wants to wait any longer.
+    /// Polls until the cluster is healthy or the wait expires, and returns the last state.
     async fn look(&self, target: &Target) -> Result<Look> {
         let began = Instant::now();
         let limit = Duration::from_secs(self.wait.unwrap_or(0));
@@ -70,8 +73,8 @@ impl Show {
     }
 }
 
-/// One client that tries again, and one that does not. Before `until` brokers may yet have to
-/// start.
+/// Connects one client that retries and one that does not. Unreachable brokers are retried until
+/// `until`.
 async fn connect(target: &Target, until: Instant) -> Result<(Admin, Admin)> {
     loop {
         match Admin::new(target.client()?).await {
@@ -84,7 +87,7 @@ async fn connect(target: &Target, until: Instant) -> Result<(Admin, Admin)> {
     }
 }
 
-/// What the cluster says of itself at one moment.
+/// The state that the cluster reports at one moment.
 struct Look {
     cluster: ClusterInfo,
     topics: Vec<Arc<TopicInfo>>,
@@ -100,7 +103,7 @@ impl Look {
         let moving = if undecided.is_none() {
             moving(admin, None).await?
         } else {
-            // A broker that has lost the others may still take itself for their leader.
+            // A broker that is cut off from the others may still consider itself the controller.
             cluster.controller = None;
             let told = timeout(trouble::ANSWER_LIMIT, moving(admin, None)).await;
             told.ok().and_then(Result::ok).unwrap_or_default()
@@ -127,7 +130,7 @@ struct Status<'a> {
     topics: usize,
     brokers: Vec<BrokerStatus>,
     partitions: usize,
-    /// `TOPIC-PARTITION` of each.
+    /// Each as `TOPIC-PARTITION`.
     without_leader: Vec<String>,
     under_replicated: Vec<String>,
     moving: Vec<String>,
@@ -136,7 +139,8 @@ struct Status<'a> {
 
 struct BrokerStatus {
     id: i32,
-    /// None when replicas name a broker that the cluster does not list: it is down.
+    /// `None` if the broker has replicas but the cluster does not list it, which means that it is
+    /// down.
     address: Option<String>,
     rack: Option<String>,
     leaders: usize,
@@ -191,8 +195,8 @@ impl<'a> Status<'a> {
         }
     }
 
-    /// Why the cluster does not serve all it has; empty when it does. Replicas that are behind are
-    /// no reason, as that is how it gets over the loss of a broker.
+    /// The reasons why the cluster is not fully available; empty if it is. Under-replication is not
+    /// one, because it is normal after the loss of a broker.
     fn problems(&self) -> Vec<String> {
         let mut problems: Vec<String> = self.trouble.undecided.iter().cloned().collect();
         if !self.without_leader.is_empty() {
@@ -202,24 +206,31 @@ impl<'a> Status<'a> {
         if !self.trouble.refusing.is_empty() {
             let which = list(&self.trouble.refusing);
             problems.push(format!(
-                "partitions that take no writes, as too few replicas are in sync: {which}"
+                "partitions that reject writes because too few replicas are in sync: {which}"
             ));
         }
         problems
     }
 
     fn print_text(&self, out: &mut impl Write) -> Result<()> {
-        writeln!(out, "cluster     {}", self.cluster.id)?;
+        writeln!(out, "cluster           {}", self.cluster.id)?;
         let controller = self.cluster.controller;
         let controller = controller.map_or("none".to_owned(), |id| id.to_string());
-        writeln!(out, "controller  {controller}")?;
-        writeln!(out, "topics      {}", self.topics)?;
-        writeln!(out, "partitions  {}", self.partitions)?;
-        writeln!(out, "no leader   {}", list(&self.without_leader))?;
-        writeln!(out, "behind      {}", list(&self.under_replicated))?;
-        writeln!(out, "moving      {}", list(&self.moving))?;
+        writeln!(out, "controller        {controller}")?;
+        writeln!(out, "topics            {}", self.topics)?;
+        writeln!(out, "partitions        {}", self.partitions)?;
+        writeln!(out, "no leader         {}", list(&self.without_leader))?;
+        writeln!(out, "under-replicated  {}", list(&self.under_replicated))?;
+        writeln!(out, "reassigning       {}", list(&self.moving))?;
         writeln!(out)?;
-        let mut table = Table::new(["BROKER", "ADDRESS", "RACK", "LEADERS", "REPLICAS", "BEHIND"]);
+        let mut table = Table::new([
+            "BROKER",
+            "ADDRESS",
+            "RACK",
+            "LEADERS",
+            "REPLICAS",
+            "OUT OF SYNC",
+        ]);
         for broker in &self.brokers {
             table.row([
                 broker.id.to_string(),
@@ -260,7 +271,7 @@ impl<'a> Status<'a> {
     }
 }
 
-/// How many, and the first few of them.
+/// Formats the number of partitions and the first few names.
 fn list(partitions: &[String]) -> String {
     const SHOWN: usize = 5;
     if partitions.is_empty() {

@@ -1,4 +1,4 @@
-//! What keeps a cluster from serving, as far as the Kafka protocol tells it.
+//! Diagnoses why a cluster is unavailable, as far as the Kafka protocol reveals it.
 
 use futures_util::{StreamExt as _, stream};
 use std::sync::Arc;
@@ -9,30 +9,30 @@ use tidelog_client::{
 };
 use tokio::time::timeout;
 
-/// How long one answer may take.
+/// Timeout for one request.
 pub const ANSWER_LIMIT: Duration = Duration::from_secs(5);
-/// Topics whose settings are asked for at the same time.
+/// Maximum number of concurrent requests for topic settings.
 const ASKED_AT_ONCE: usize = 16;
-/// A setting that every broker of Tidelog has, and none of Apache Kafka.
+/// A setting that every Tidelog broker has and no Apache Kafka broker has.
 const ONLY_IN_TIDELOG: &str = "peer.listener";
 
-/// What is wrong beside partitions without a leader.
+/// Problems other than partitions without a leader.
 #[derive(Debug, Default)]
 pub struct Trouble {
-    /// Why no majority decides about topics, settings and brokers.
+    /// Why the metadata quorum has no leader, if it has none.
     pub undecided: Option<String>,
-    /// Partitions that have a leader, and too few replicas in sync to be written to.
+    /// Partitions that have a leader but too few in-sync replicas to accept writes.
     pub refusing: Vec<String>,
 }
 
-/// Why the metadata have no leader that a majority follows; none when they have one, or when the
-/// cluster is too old to be asked, or does not let this client ask. `once` tries once only: the
-/// brokers' own words are in the error of a single try.
+/// Why the metadata quorum has no leader. `None` if it has one, or if the cluster is too old for
+/// DescribeQuorum or does not authorize it. `no_retry` must not retry, because only the error of a
+/// single attempt carries the broker's own message.
 pub async fn undecided(once: &Admin) -> Option<String> {
     match timeout(ANSWER_LIMIT, once.describe_quorum()).await {
         Ok(Err(error)) if error.is_transient() => Some(in_words(error)),
         Ok(_) => None,
-        Err(_) => Some("the leader of the metadata does not answer".to_owned()),
+        Err(_) => Some("the metadata leader does not respond".to_owned()),
     }
 }
 
@@ -42,12 +42,12 @@ fn in_words(error: Error) -> String {
             message: Some(message),
             ..
         } if !message.is_empty() => message,
-        error => format!("the metadata have no leader that a majority follows ({error})"),
+        error => format!("the metadata quorum has no leader ({error})"),
     }
 }
 
-/// Partitions with a leader that refuse writes with `acks=all`, by name. Settings are asked for
-/// only of topics that lack replicas.
+/// Names of the partitions that have a leader but reject writes with `acks=all`. Settings are
+/// fetched only for under-replicated topics.
 pub async fn refusing(
     admin: &Admin,
     cluster: &ClusterInfo,
@@ -86,13 +86,13 @@ pub async fn refusing(
     refusing.concat()
 }
 
-/// Empty when they cannot be learnt: what else is known of the cluster is told all the same.
+/// Empty if the settings cannot be read, so that the rest of the status is still reported.
 async fn settings(admin: &Admin, of: ConfigResource) -> Vec<ConfigEntry> {
     let asked = timeout(ANSWER_LIMIT, admin.describe_configs(&of)).await;
     asked.ok().and_then(Result::ok).unwrap_or_default()
 }
 
-/// A partition with a leader and fewer replicas in sync than it has.
+/// A partition that has a leader and is under-replicated.
 #[derive(Debug, PartialEq, Eq)]
 struct Lacking {
     name: String,
@@ -103,7 +103,7 @@ struct Lacking {
 impl Lacking {
     fn of(name: String, partition: &PartitionInfo, moves: Option<&Reassignment>) -> Option<Self> {
         partition.leader?;
-        // Those that still copy it do not count, nor do those that go.
+        // Replicas that a reassignment is adding or removing do not count.
         let replicas = match moves {
             Some(moves) => moves.from().len().min(moves.to().len()),
             None => partition.replicas.len(),
@@ -116,8 +116,8 @@ impl Lacking {
         })
     }
 
-    /// Tidelog needs a majority whatever `min.insync.replicas` says, and takes a number above that
-    /// of the replicas for all of them.
+    /// Tidelog needs a majority regardless of `min.insync.replicas`, and caps that setting at the
+    /// replica count.
     fn refuses(&self, minimum: usize, needs_majority: bool) -> bool {
         let majority = if needs_majority {
             self.replicas / 2 + 1
@@ -148,7 +148,7 @@ mod tests {
         assert!(lacking(2, 3).refuses(5, true));
         assert!(lacking(1, 3).refuses(1, true));
         assert!(lacking(1, 2).refuses(1, true));
-        // Apache Kafka writes to the last replica that is left, if it may.
+        // Apache Kafka accepts writes on the last replica if `min.insync.replicas` allows it.
         assert!(!lacking(1, 3).refuses(1, false));
         assert!(lacking(1, 3).refuses(2, false));
     }
@@ -163,6 +163,6 @@ mod tests {
             })
         };
         assert_eq!(told("waits for broker 2"), "waits for broker 2");
-        assert!(told("").starts_with("the metadata have no leader"));
+        assert!(told("").starts_with("the metadata quorum has no leader"));
     }
 }

@@ -24,7 +24,7 @@ pub struct Access {
     missing: Vec<String>,
 }
 
-/// What was backed up or restored.
+/// Counts of the entries that were backed up or restored.
 #[derive(Debug, Default)]
 pub struct AccessCounts {
     pub users: usize,
@@ -65,7 +65,7 @@ struct QuotaEntry {
 }
 
 impl Access {
-    /// Reads what the client is permitted to, and warns about the rest.
+    /// Reads the parts that the client is authorized to read, and warns about the rest.
     pub async fn read(admin: &Admin) -> Result<Access> {
         let mut missing = Vec::new();
         let credentials = match admin.export_credentials().await {
@@ -101,8 +101,8 @@ impl Access {
         }
     }
 
-    /// Finds what the cluster lacks and can take. Existing users and quotas are never replaced: the
-    /// administrator who restores may be one of those users.
+    /// Selects the entries that the cluster lacks and supports. Existing users and quotas are never
+    /// replaced, because the administrator running the restore may be one of those users.
     pub async fn plan(&self, admin: &Admin) -> Result<AccessPlan> {
         let mut plan = AccessPlan::default();
         for part in &self.missing {
@@ -171,7 +171,7 @@ impl Access {
 
 type Limits = Vec<(String, Option<f64>)>;
 
-/// What a restore adds to the cluster.
+/// The users, quotas and ACLs that a restore adds to the cluster.
 #[derive(Default)]
 pub struct AccessPlan {
     credentials: Vec<ExportedCredential>,

@@ -20,10 +20,10 @@ const RECORD_LIFETIME: [(&str, &str); 5] = [
     ("log.cleaner.delete.retention.ms", "delete.retention.ms"),
 ];
 
-/// One dynamic setting of one broker, or of all.
+/// A dynamic setting of one broker, or a cluster-wide default.
 #[derive(Debug, Serialize)]
 pub struct BrokerSetting {
-    /// `None`: the default of all brokers.
+    /// `None` for a cluster-wide default.
     broker: Option<i32>,
     name: String,
     value: String,

@@ -7,17 +7,17 @@ use anyhow::{Result, bail, ensure};
 use std::collections::BTreeMap;
 use tidelog_client::{Admin, ConfigChange, ConfigResource, ConfigSource, TopicPartition};
 
-/// What a restore writes for one group.
+/// The offsets and settings that a restore writes for one group.
 pub struct GroupPlan<'a> {
     pub entry: &'a GroupEntry,
     with_settings: bool,
 }
 
-/// Plans all groups but those in `skipped`. With `keep_settings`, a group that the cluster knows
-/// keeps its settings, because they also apply to topics that are not in the backup.
+/// Plans all groups except those in `skipped`. With `keep_settings`, an existing group keeps its
+/// settings, because they also apply to topics that are not in the backup.
 ///
 /// # Errors
-/// When a group has committed an offset for a partition of the backup, or has active members.
+/// Fails if a group has committed an offset for a partition of the backup, or has active members.
 pub async fn plan<'a>(
     manifest: &'a Manifest,
     admin: &Admin,

@@ -29,7 +29,7 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// Finds the topic's largest record in the backup in `folder`.
+    /// Finds the topic's largest record in the backup in `dir`.
     pub fn of(folder: &Path, topic: &TopicEntry) -> Result<Limits> {
         let mut largest = 0;
         for partition in &topic.partitions {

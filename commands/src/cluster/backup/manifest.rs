@@ -1,5 +1,5 @@
-//! `manifest.json`: what is in a backup. It is written last, so that a folder without it is
-//! unfinished.
+//! `manifest.json`, the table of contents of a backup. It is written last, so a directory without
+//! it is an incomplete backup.
 
 use super::access::Access;
 use super::private;
@@ -21,11 +21,11 @@ const CHECKSUM_NAME: &str = "manifest.crc32";
 pub struct Manifest {
     pub format: String,
     pub version: u32,
-    /// Milliseconds since 1970.
+    /// Milliseconds since the Unix epoch.
     pub taken_ms: i64,
     pub cluster_id: String,
     pub topics: Vec<TopicEntry>,
-    /// Settings changed at run time, by broker id; those of all brokers under `""`.
+    /// Dynamic settings by broker id; the cluster-wide defaults are under `""`.
     pub broker_configs: BTreeMap<String, Configs>,
     pub groups: Vec<GroupEntry>,
     /// Empty in a backup of selected topics.
@@ -39,9 +39,9 @@ pub type Configs = BTreeMap<String, String>;
 pub struct TopicEntry {
     pub name: String,
     pub replication_factor: i16,
-    /// Its own, not those of the brokers.
+    /// Topic-level overrides only, without broker defaults.
     pub configs: Configs,
-    /// In order of their index, from 0.
+    /// Ordered by partition index, from 0.
     pub partitions: Vec<PartitionEntry>,
 }
 
@@ -51,7 +51,7 @@ pub struct PartitionEntry {
     pub start: i64,
     pub end: i64,
     pub records: u64,
-    /// Relative to the folder.
+    /// Path relative to the backup directory.
     pub file: String,
     pub bytes: u64,
     /// CRC-32 (IEEE) of the whole file.
@@ -68,18 +68,18 @@ pub struct GroupEntry {
     pub queue: Vec<QueueEntry>,
 }
 
-/// The jobs of one partition that a queue has not finished.
+/// The records of one partition that a queue has not finished.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub struct QueueEntry {
     pub topic: String,
     pub partition: i32,
-    /// All jobs from this offset on.
+    /// All records from this offset on are unfinished.
     pub next: i64,
-    /// Single jobs before it, in order.
+    /// Offsets of unfinished records before `next`, in order.
     pub unfinished: Vec<i64>,
 }
 
-/// The next record a group wants, as the backed-up cluster counted; not beyond the partition's end.
+/// A group's committed offset in the source cluster, clamped to the end of the backed-up partition.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub struct OffsetEntry {
     pub topic: String,
@@ -134,7 +134,7 @@ impl Manifest {
         offsets
     }
 
-    /// Writes it and its checksum into `folder`, and makes both durable.
+    /// Writes the manifest and its checksum to `dir` and syncs both.
     pub fn write(&self, folder: &Path) -> Result<()> {
         let text = serde_json::to_vec_pretty(self)?;
         let checksum = format!("{:08x}\n", crc32fast::hash(&text));
@@ -150,25 +150,25 @@ impl Manifest {
         Ok(())
     }
 
-    /// Reads the manifest of `folder` and checks every file against it.
+    /// Reads the manifest in `dir` and verifies every file against it.
     ///
     /// # Errors
-    /// Names the file that is missing, damaged, or of a later version.
+    /// The error names the file that is missing, corrupt or of a newer version.
     pub fn read(folder: &Path) -> Result<Manifest> {
         let path = folder.join(NAME);
         let shown = path.display();
         let text = fs::read(&path)
-            .with_context(|| format!("{shown}: no backup is here, or one that was not finished"))?;
+            .with_context(|| format!("{shown}: no backup found, or the backup is incomplete"))?;
         let checksum = folder.join(CHECKSUM_NAME);
         let expected =
             fs::read_to_string(&checksum).with_context(|| checksum.display().to_string())?;
         let found = format!("{:08x}", crc32fast::hash(&text));
         ensure!(
             expected.trim() == found,
-            "{shown} is damaged: its CRC-32 is {found}, {CHECKSUM_NAME} says {}",
+            "{shown} is corrupt: its CRC-32 is {found}, but {CHECKSUM_NAME} has {}",
             expected.trim()
         );
-        /// Read first: a later version may have other fields.
+        /// Parsed first, because a newer version may have different fields.
         #[derive(Deserialize)]
         struct Head {
             format: String,
@@ -200,17 +200,17 @@ impl GroupEntry {
 }
 
 impl PartitionEntry {
-    /// Where its records are.
+    /// The path of the partition's records file.
     ///
     /// # Errors
-    /// When the manifest names a file outside of the folder.
+    /// Fails if the manifest names a file outside the backup directory.
     pub fn path(&self, folder: &Path) -> Result<PathBuf> {
         let inside = Path::new(&self.file)
             .components()
             .all(|part| matches!(part, std::path::Component::Normal(_)));
         ensure!(
             inside,
-            "{NAME} names {:?}, which is not in the folder",
+            "{NAME} names {:?}, which is outside the backup directory",
             self.file
         );
         Ok(folder.join(&self.file))
@@ -233,13 +233,13 @@ impl PartitionEntry {
         }
         ensure!(
             bytes == self.bytes,
-            "{shown} is damaged: {bytes} bytes, the manifest says {}",
+            "{shown} is corrupt: it has {bytes} bytes, but the manifest has {}",
             self.bytes
         );
         let found = hasher.finalize();
         ensure!(
             found == self.crc32,
-            "{shown} is damaged: its CRC-32 is {found:08x}, the manifest says {:08x}",
+            "{shown} is corrupt: its CRC-32 is {found:08x}, but the manifest has {:08x}",
             self.crc32
         );
         Ok(())
@@ -299,7 +299,7 @@ mod tests {
                 let mut bad = good.clone();
                 bad[at] ^= 1;
                 fs::write(&path, &bad).unwrap();
-                // A blank at the end of the checksum stands for nothing.
+                // Whitespace after the checksum is ignored.
                 if name == CHECKSUM_NAME && at + 1 == good.len() {
                     continue;
                 }
@@ -329,6 +329,6 @@ mod tests {
         manifest.topics[0].partitions[0].file = "../0.records".to_owned();
         manifest.write(folder.path()).unwrap();
         let error = Manifest::read(folder.path()).unwrap_err().to_string();
-        assert!(error.contains("not in the folder"), "{error}");
+        assert!(error.contains("outside the backup directory"), "{error}");
     }
 }

@@ -1,8 +1,8 @@
 //! The progress of queues (share groups) in a backup.
 //!
-//! A restored queue delivers exactly the jobs that were unfinished, with new delivery counts. Where a
-//! broker does not list those jobs, the queue starts at the first of them, so that later jobs may be
-//! delivered again but none is lost.
+//! A restored queue delivers exactly the records that were unfinished, with new delivery counts. If
+//! a broker does not list those records, the queue starts at the first of them, so later records
+//! may be redelivered but none is lost.
 
 use super::manifest::{GroupEntry, QueueEntry};
 use super::translate::NewOffsets;
@@ -38,7 +38,8 @@ pub async fn read(
     Ok(entries)
 }
 
-/// The first offset that was never delivered and the unfinished jobs before it, if all are listed.
+/// The first offset that was never delivered and the unfinished offsets before it, if all are
+/// listed.
 fn unfinished_jobs(status: &QueueStatus) -> Option<(i64, Vec<i64>)> {
     let ranges = status.records.iter();
     let jobs: Vec<i64> = ranges
@@ -74,7 +75,7 @@ pub async fn restore(admin: &Admin, group: &GroupEntry, moved: &NewOffsets) -> R
     if unfinished.is_empty() {
         return Ok(());
     }
-    // Only Tidelog's brokers deliver single records again.
+    // Only Tidelog brokers can redeliver individual records.
     let progress = admin.share_group_progress(name).await?;
     if progress.values().flatten().any(|p| p.queue.is_some()) {
         admin

@@ -1,4 +1,5 @@
-//! The file of a partition: records in order, each a protobuf message behind its length (varint).
+//! The backup file of a partition: records in order, each a protobuf message prefixed with its
+//! varint length.
 
 use super::manifest::PartitionEntry;
 use super::private;
@@ -44,7 +45,7 @@ pub struct RecordsWriter {
 }
 
 impl RecordsWriter {
-    /// `file` is relative to `folder`.
+    /// `file` is relative to `dir`.
     pub fn create(folder: &Path, file: String) -> Result<RecordsWriter> {
         let path = folder.join(&file);
         let out = private::create_file(&path).with_context(|| path.display().to_string())?;
@@ -80,7 +81,7 @@ impl RecordsWriter {
         written.with_context(|| self.path.display().to_string())
     }
 
-    /// Makes the file durable; the records have offsets in `[start, end)`.
+    /// Syncs the file. The records have offsets in `[start, end)`.
     pub fn finish(self, start: i64, end: i64) -> Result<PartitionEntry> {
         let shown = self.path.display().to_string();
         let out = self.out.into_inner().map_err(|e| e.into_error());
@@ -115,13 +116,13 @@ impl RecordsReader {
         })
     }
 
-    /// The next record and the offset it had.
+    /// The next record and its original offset.
     pub fn next(&mut self) -> Result<Option<(i64, Record)>> {
         if self.left == 0 {
             return Ok(None);
         }
         let stored = self.read();
-        let stored = stored.with_context(|| format!("{} is damaged", self.path.display()))?;
+        let stored = stored.with_context(|| format!("{} is corrupt", self.path.display()))?;
         let headers = stored.headers.into_iter().map(|header| Header {
             key: header.key,
             value: header.value,
@@ -138,7 +139,7 @@ impl RecordsReader {
         let mut largest = 0;
         while self.left > 0 {
             let size = self.read_size();
-            let size = size.with_context(|| format!("{} is damaged", self.path.display()))?;
+            let size = size.with_context(|| format!("{} is corrupt", self.path.display()))?;
             self.input.seek_relative(i64::try_from(size)?)?;
             largest = largest.max(size);
         }
@@ -158,7 +159,10 @@ impl RecordsReader {
         }
         let prefixed = prefix.len() as u64;
         let size = prost::decode_length_delimiter(&prefix[..])? as u64;
-        ensure!(size + prefixed <= self.left, "a record of {size} bytes");
+        ensure!(
+            size + prefixed <= self.left,
+            "a record of {size} bytes extends past the end of the file"
+        );
         self.left -= size + prefixed;
         Ok(size)
     }
@@ -168,7 +172,7 @@ impl RecordsReader {
         self.input.read_exact(&mut body)?;
         let mut body = Bytes::from(body);
         let stored = Stored::decode(&mut body)?;
-        ensure!(!body.has_remaining(), "bytes behind a record");
+        ensure!(!body.has_remaining(), "trailing bytes after a record");
         Ok(stored)
     }
 }

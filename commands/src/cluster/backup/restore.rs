@@ -20,31 +20,31 @@ use tidelog_client::{
     Admin, ConfigChange, ConfigResource, NewTopic, Producer, ProducerConfig, StartPosition,
 };
 
-/// Brings a backup into a cluster that has no topics.
+/// Restores a backup into a cluster that has no topics.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  tidelog cluster restore /backups/monday --dry-run")]
 pub struct Restore {
-    /// Folder of the backup
+    /// Directory of the backup
     dir: PathBuf,
-    /// Only check the backup and whether the cluster could take it
+    /// Only verify the backup and check that it can be restored into the cluster
     #[arg(long)]
     dry_run: bool,
-    /// The cluster may have topics, though none of those in the backup; users, ACLs, quotas and
-    /// the settings of brokers and of existing groups are not changed
+    /// Allow a cluster that has topics, as long as none is in the backup. Users, ACLs, quotas,
+    /// broker settings and the settings of existing groups are not changed
     #[arg(long)]
     beside: bool,
-    /// Restore only this topic, as with --beside; may be given several times
+    /// Restore only this topic; implies --beside. Can be repeated
     #[arg(long, value_name = "NAME")]
     topic: Vec<String>,
-    /// Replicas of each partition, instead of as many as there were
+    /// Replication factor to use instead of the original one
     #[arg(long, value_name = "N")]
     replication_factor: Option<i16>,
-    /// Do not restore the offsets and settings of this group; may be given several times
+    /// Do not restore the offsets and settings of this group. Can be repeated
     #[arg(long, value_name = "GROUP")]
     skip_group: Vec<String>,
 }
 
-/// What a restore has done, or would do.
+/// The outcome of a restore or dry run.
 struct Summary {
     topics: usize,
     groups: usize,
@@ -71,7 +71,7 @@ impl Restore {
         };
         let broker_settings = self.broker_settings(&manifest, admin).await?;
         if !target.json() {
-            // At once, because they stay in effect if a later step fails.
+            // Print them now, because they stay in effect if a later step fails.
             let verb = if self.dry_run { "would set" } else { "set" };
             for setting in &broker_settings {
                 writeln!(std::io::stdout(), "{verb} {setting}")?;
@@ -161,24 +161,24 @@ impl Restore {
     }
 
     /// # Errors
-    /// Names what is there already.
+    /// The error names an existing topic that prevents the restore.
     async fn check_target(&self, manifest: &Manifest, admin: &Admin) -> Result<()> {
         for topic in admin.list_topics().await? {
             let name = &topic.name;
             if manifest.topics.iter().any(|t| t.name == *name) {
-                bail!("the cluster has topic {name:?} already; nothing is restored over it");
+                bail!("the cluster already has topic {name:?}; a restore never overwrites a topic");
             }
             if !topic.internal && !self.is_partial() {
                 bail!(
-                    "the cluster is not empty: it has topic {name:?}; --beside restores what is \
-                     missing beside it"
+                    "the cluster is not empty: it has topic {name:?}; use --beside to restore \
+                     alongside existing topics"
                 );
             }
         }
         Ok(())
     }
 
-    /// Makes a topic and writes its records; how many.
+    /// Creates a topic, writes its records and returns their number.
     async fn topic(
         &self,
         topic: &TopicEntry,
@@ -240,7 +240,8 @@ impl Restore {
         } else if self.dry_run {
             writeln!(
                 out,
-                "the backup is whole; {topics} topics and {groups} groups can be restored{suffix}"
+                "the backup is valid; {topics} topics and {groups} groups can be \
+                 restored{suffix}"
             )?;
         } else {
             writeln!(
@@ -252,7 +253,7 @@ impl Restore {
     }
 }
 
-/// Every record must have got an offset, and nobody else may have written.
+/// Checks that every record was written and that no other producer wrote to the topic.
 async fn check_ends(topic: &TopicEntry, admin: &Admin) -> Result<()> {
     let count = topic.partitions.len() as i32;
     let places = (0..count).map(|p| (topic.name.clone(), p, StartPosition::Latest));
@@ -260,7 +261,8 @@ async fn check_ends(topic: &TopicEntry, admin: &Admin) -> Result<()> {
         let expected = topic.partitions[partition as usize].records as i64;
         ensure!(
             end == expected,
-            "partition {partition} ends at {end} after {expected} records; does somebody write to it?"
+            "partition {partition} ends at {end} after {expected} records; is another producer \
+             writing to it?"
         );
     }
     Ok(())

@@ -20,19 +20,19 @@ use tidelog_client::{
     OffsetReset, StartPosition, TopicInfo,
 };
 
-/// Copies topics, settings, offsets, queue progress, users, ACLs and quotas into a folder.
+/// Backs up topics, settings, offsets, queue progress, users, ACLs and quotas to a directory.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  tidelog cluster backup /backups/monday --topic orders")]
 pub struct Backup {
-    /// Folder to write to; made by this command, or empty
+    /// Directory to write to; must be empty or not exist yet
     dir: PathBuf,
-    /// A topic to copy; may be given several times. Without it all but the internal ones, and
-    /// users, ACLs and quotas
+    /// Back up only this topic. Can be repeated. By default, all non-internal topics, users, ACLs
+    /// and quotas are backed up
     #[arg(long, value_name = "NAME")]
     topic: Vec<String>,
 }
 
-/// Records of a partition to copy: offsets in `[start, end)`.
+/// The range of a partition to copy: offsets in `[start, end)`.
 struct Cut {
     start: i64,
     end: i64,
@@ -45,7 +45,7 @@ impl Backup {
         let cluster = admin.describe_cluster().await?;
         let mut manifest = Manifest::new(taken_ms, cluster.id.clone());
         let topics = self.topics(admin).await?;
-        // Before the ends of the partitions: what is committed now lies below them.
+        // Read committed offsets before the end offsets, so that they do not exceed them.
         manifest.groups = groups(admin, &topics).await?;
         let brokers: Vec<i32> = cluster.brokers.iter().map(|broker| broker.id).collect();
         manifest.broker_configs = broker_configs(admin, &brokers).await?;
@@ -82,7 +82,7 @@ impl Backup {
         for name in &self.topic {
             ensure!(
                 topics.iter().any(|t| t.name == *name),
-                "there is no topic {name:?}"
+                "topic {name:?} does not exist"
             );
         }
         topics.retain(|topic| self.topic.contains(&topic.name));
@@ -98,7 +98,7 @@ impl Backup {
         configs: Configs,
         cuts: &HashMap<(String, i32), Cut>,
     ) -> Result<TopicEntry> {
-        // Names of topics may be longer than those of files.
+        // A topic name may exceed the maximum length of a file name.
         let folder = format!("topic-{index:05}");
         private::create_dir(&self.dir.join(&folder))?;
         let mut writers = Vec::with_capacity(topic.partitions.len());
@@ -114,7 +114,7 @@ impl Backup {
                 starts.push((topic.name.clone(), partition.index, from));
             }
         }
-        // Retention may have moved the start by now: what is gone is not in the backup.
+        // Retention may have advanced the start offset since; deleted records are not backed up.
         let mut consumer = Consumer::new(client.clone(), reader()).await?;
         consumer.assign(starts).await?;
         while !left.is_empty() {
@@ -181,13 +181,13 @@ fn make_empty(dir: &Path) -> Result<()> {
     private::create_dir(dir).with_context(|| shown.to_string())?;
     let mut entries = fs::read_dir(dir).with_context(|| shown.to_string())?;
     if entries.next().is_some() {
-        bail!("{shown} is not empty; a backup goes into a folder of its own");
+        bail!("{shown} is not empty; a backup needs an empty directory");
     }
     Ok(())
 }
 
-/// Where the copy of each partition begins and ends: at the last stable offset, as what lies behind
-/// it belongs to transactions nobody has decided yet.
+/// The range to copy for each partition. It ends at the last stable offset, because later records
+/// belong to open transactions.
 async fn cuts(
     client: &ClientConfig,
     topics: &[Arc<TopicInfo>],
@@ -213,7 +213,7 @@ async fn cuts(
     Ok(cuts)
 }
 
-/// The settings of `of` that come from `source`.
+/// The settings of `resource` that come from `source`.
 async fn set_for(admin: &Admin, of: &ConfigResource, source: ConfigSource) -> Result<Configs> {
     let entries = admin.describe_configs(of).await?.into_iter();
     let set = entries.filter(|entry| entry.source == source && !entry.sensitive);
@@ -252,7 +252,7 @@ async fn groups(admin: &Admin, topics: &[Arc<TopicInfo>]) -> Result<Vec<GroupEnt
             })
             .collect();
         let resource = ConfigResource::Group(group.clone());
-        // Brokers older than settings of groups refuse the question.
+        // Brokers without support for group settings reject the request.
         let configs = set_for(admin, &resource, ConfigSource::Group).await;
         let configs = configs.unwrap_or_default();
         let mut queue = Vec::new();
@@ -272,7 +272,7 @@ async fn groups(admin: &Admin, topics: &[Arc<TopicInfo>]) -> Result<Vec<GroupEnt
     Ok(groups)
 }
 
-/// A group that reads uncommitted records may be ahead of what is copied.
+/// A group that reads uncommitted records may be past the end of the copied range.
 fn clamp(groups: &mut [GroupEntry], cuts: &HashMap<(String, i32), Cut>) {
     for offset in groups.iter_mut().flat_map(|group| &mut group.offsets) {
         if let Some(cut) = cuts.get(&(offset.topic.clone(), offset.partition)) {

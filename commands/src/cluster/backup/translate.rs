@@ -1,14 +1,14 @@
-//! Offsets of a restored log.
+//! Translates offsets for a restored log.
 //!
-//! A restored log starts at 0 and has no gaps. Where the log that was backed up did as well, every
-//! offset names the same record as before. Otherwise (old records were deleted, compacted, or
-//! belonged to transactions, whose markers take offsets too) a committed offset becomes that of the
-//! same next record.
+//! A restored log starts at 0 and has no gaps. If the original log did too, all offsets are
+//! unchanged. Otherwise (records were deleted or compacted, or transaction markers used offsets) a
+//! committed offset is translated so that it points to the same next record.
 
 use anyhow::{Context, Result};
 use std::collections::{BTreeMap, HashMap};
 
-/// For each restored partition, the new offsets by the old ones that groups and queues refer to.
+/// For each restored partition, maps the old offsets that groups and queues refer to onto new
+/// offsets.
 #[derive(Default)]
 pub struct NewOffsets(HashMap<(String, i32), BTreeMap<i64, i64>>);
 
@@ -25,16 +25,16 @@ impl NewOffsets {
     }
 }
 
-/// Translates offsets of one partition while its records go by.
+/// Translates the offsets of one partition while its records are restored.
 pub struct Translation {
-    /// Not translated yet, the least last.
+    /// Offsets not translated yet, in descending order.
     waiting: Vec<i64>,
     translated: BTreeMap<i64, i64>,
     records: i64,
 }
 
 impl Translation {
-    /// `wanted`: the offsets to translate, in any order.
+    /// `requested` holds the offsets to translate, in any order.
     pub fn new(wanted: impl IntoIterator<Item = i64>) -> Translation {
         let mut waiting: Vec<i64> = wanted.into_iter().collect();
         waiting.sort_unstable_by(|a, b| b.cmp(a));
@@ -46,7 +46,7 @@ impl Translation {
         }
     }
 
-    /// The next record had `offset`.
+    /// Notes that the next restored record originally had `offset`.
     pub fn record(&mut self, offset: i64) {
         while let Some(wanted) = self.waiting.pop_if(|wanted| *wanted <= offset) {
             self.translated.insert(wanted, self.records);
@@ -54,7 +54,8 @@ impl Translation {
         self.records += 1;
     }
 
-    /// Old offset to new; what lies behind the last record is the new log's end.
+    /// Returns the map from old to new offsets. Offsets past the last record map to the new log end
+    /// offset.
     fn finish(mut self) -> BTreeMap<i64, i64> {
         for wanted in self.waiting {
             self.translated.insert(wanted, self.records);
