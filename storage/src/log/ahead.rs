@@ -1,12 +1,13 @@
-//! Batches of entries that are not committed yet, written where they will belong, so that the
-//! journal need not hold them as well.
+//! Speculative writes: batches of uncommitted entries are written at their predicted position in
+//! the segment, so that the journal does not have to store them too.
 //!
-//! Where a batch will belong is a guess: behind the end of the log and all that is to be applied
-//! before it. When its turn comes and the guess was right, there is nothing left to write.
-//! Otherwise, as a batch before it was a repetition or was truncated, the segment ends there and
-//! the batch goes to a new one: the journal may refer to what lies behind the published end, so
-//! nothing is ever written over it. Once a checkpoint stands for the entries
-//! ([`PartitionLog::settle`]) it is cut off ([`PartitionLog::tidy`]).
+//! The predicted position follows the end of the log and all batches that will be applied first. If
+//! the prediction holds when the batch is applied, nothing remains to be written. It fails if an
+//! earlier batch was a duplicate or was truncated. The segment is then rolled and the batch goes to
+//! the new segment, because the journal may reference data beyond the published end, which must
+//! never be overwritten. Once a checkpoint covers those entries
+//! ([`PartitionLog::mark_checkpointed`]), the excess data is truncated
+//! ([`PartitionLog::remove_unreferenced`]).
 
 use super::append::{Accepted, fits_offsets, place};
 use super::files::DirSync;
@@ -29,22 +30,23 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// Batches that go the other way after a wrong guess: what made it wrong may happen again soon.
+/// Number of batches that skip the speculative write after a misprediction, whose cause may soon
+/// recur.
 const PAUSE: u32 = 1000;
-/// Pause while no more files can be opened.
+/// Retry interval while the process is out of file descriptors.
 const FILES_RETRY: Duration = Duration::from_millis(100);
 
-/// What a batch that is not applied yet will add to the log.
+/// The bytes and offsets that an unapplied batch will add to the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Pending {
-    /// Index of its Raft entry.
+    /// Index of the batch's Raft entry.
     pub index: u64,
     pub bytes: u64,
     pub offsets: i64,
 }
 
 impl Pending {
-    /// `None` when `batch` has no header that can be read.
+    /// Returns `None` if the batch header cannot be parsed.
     pub fn of(index: u64, batch: &[u8]) -> Option<Pending> {
         let header = BatchHeader::parse(batch).ok()?;
         Some(Pending {
@@ -55,21 +57,21 @@ impl Pending {
     }
 }
 
-/// A batch of a new entry.
+/// The batch of a new Raft entry.
 #[derive(Debug, Clone)]
 pub struct AheadBatch {
     pub index: u64,
     pub leader_epoch: LeaderEpoch,
     pub bytes: Bytes,
-    /// Whether it is to be written: otherwise room is left for it.
+    /// Whether to write the batch. If false, its space is only reserved.
     pub write: bool,
 }
 
-/// Where batches were written, and are not durable yet.
+/// The result of a speculative write, which is not durable yet.
 pub struct WrittenAhead {
     pub file: Arc<dyn Elsewhere>,
     segment: Arc<Segment>,
-    /// Of each new batch that was written, its position in the segment.
+    /// The segment position of each new batch, or `None` if the batch was not written.
     pub positions: Vec<Option<u64>>,
 }
 
@@ -79,7 +81,7 @@ impl WrittenAhead {
     }
 }
 
-/// A batch that was written and is not applied.
+/// A batch that has been written but not applied.
 struct Placed {
     index: u64,
     leader_epoch: LeaderEpoch,
@@ -88,22 +90,22 @@ struct Placed {
     base_offset: Offset,
 }
 
-/// A batch that is about to be written, and where.
+/// A batch that is about to be written, and its position.
 struct Planned<'a> {
     position: u64,
     batch: Accepted<'a>,
 }
 
-/// What was written ahead.
+/// Tracks the speculative writes of a log.
 #[derive(Default)]
 pub struct Ahead {
-    /// In the order of the entries.
+    /// In entry order.
     placed: VecDeque<Placed>,
-    /// Index of the last entry whose batch was given to the log.
+    /// Index of the last entry whose batch was applied to the log.
     applied: u64,
-    /// Batches that are not written ahead.
+    /// Number of upcoming batches that skip the speculative write.
     pause: u32,
-    /// Segments that are no part of the log any more, and which the journal may refer to.
+    /// Segments that were removed from the log but that the journal may still reference.
     pub given_up: Vec<Arc<Segment>>,
 }
 
@@ -112,18 +114,18 @@ impl Ahead {
         self.applied = self.applied.max(index);
     }
 
-    /// A guess was wrong.
+    /// Records a misprediction.
     fn miss(&mut self, placed: &Placed) {
         placed.segment.spoil();
         self.pause = PAUSE;
     }
 
-    /// How many of `next` lie at the end of `segment` already.
+    /// Counts the batches of `next` that are already in place at the end of `segment`.
     pub fn count_there(&mut self, segment: &Arc<Segment>, next: &[Accepted<'_>]) -> usize {
         let mut position = segment.bytes();
         let mut count = 0;
         for batch in next {
-            // Of entries that added nothing.
+            // Skip batches whose entries appended nothing.
             while let Some(over) = self.placed.pop_front_if(|p| p.index < batch.index) {
                 self.miss(&over);
             }
@@ -144,13 +146,14 @@ impl Ahead {
         count
     }
 
-    /// How many of `next` are to be written before the first that was written ahead.
+    /// Counts the batches of `next` that precede the first speculatively written batch.
     pub fn count_before(&self, next: &[Accepted<'_>]) -> usize {
         let first = self.placed.front().map_or(u64::MAX, |p| p.index);
         next.iter().take_while(|b| b.index < first).count()
     }
 
-    /// Whether `bytes` at the end of `segment` go over nothing that the journal may refer to.
+    /// Whether `bytes` can be appended to `segment` without overwriting data that the journal may
+    /// reference.
     pub fn leaves_room(&self, segment: &Arc<Segment>, bytes: u64) -> bool {
         let from = segment.bytes();
         if segment.written_end() <= from {
@@ -161,7 +164,8 @@ impl Ahead {
         next.is_some_and(|p| from + bytes <= p.position)
     }
 
-    /// Entries after this index are gone, or replaced by a copy of the log.
+    /// Discards the batches of entries after `after`, which were truncated or replaced by a
+    /// snapshot.
     pub fn truncate(&mut self, after: Option<u64>) {
         let is_gone = |p: &mut Placed| after.is_none_or(|after| p.index > after);
         while let Some(gone) = self.placed.pop_back_if(is_gone) {
@@ -171,14 +175,15 @@ impl Ahead {
 }
 
 impl PartitionLog {
-    /// Writes `new` batches behind the end of the log, where they will belong once those of
-    /// `pending` entries and they themselves are applied. Nothing of it can be read before.
-    /// `None` when that is not to be had now: they are written when they are applied.
+    /// Writes the `new` batches beyond the end of the log, at the positions they will have once the
+    /// `pending` entries and they themselves are applied. They are not readable until then. Returns
+    /// `None` if a speculative write is not possible now; the batches are then written when they
+    /// are applied.
     pub fn write_ahead(&self, pending: &[Pending], new: &[AheadBatch]) -> Option<WrittenAhead> {
         let _there = self.presence.hold().ok()?;
         let (segment, planned) = self.plan_ahead(pending, new)?;
         let written = segment.file().and_then(|file| {
-            // One write for what follows each other without a gap.
+            // Issue one write per contiguous run of batches.
             let mut rest = &planned[..];
             while let Some(first) = rest.first() {
                 let mut end = first.position;
@@ -198,7 +203,7 @@ impl PartitionLog {
         let file = match written {
             Ok(file) => file,
             Err(error) => {
-                tracing::debug!("not written ahead: {error}");
+                tracing::debug!("speculative write failed: {error}");
                 let before = planned.first().map(|first| first.batch.index - 1);
                 self.writer.lock().ahead.truncate(before);
                 return None;
@@ -225,7 +230,7 @@ impl PartitionLog {
         })
     }
 
-    /// Decides where batches go, and keeps everything else away from there.
+    /// Predicts the positions of the batches and reserves them.
     fn plan_ahead<'a>(
         &self,
         pending: &[Pending],
@@ -243,7 +248,7 @@ impl PartitionLog {
             return None;
         }
         let segment = self.segments.read().last().cloned()?;
-        // One without a file may be replaced by another of the same name.
+        // A segment without a file may be replaced by another of the same name.
         if writer.before_copy.is_some() || !segment.is_on_disk() || segment.is_spoilt() {
             return None;
         }
@@ -255,7 +260,7 @@ impl PartitionLog {
             offset += batch.offsets;
         }
         if position < segment.written_end() {
-            // Something before was a repetition.
+            // An earlier batch was a duplicate.
             segment.spoil();
             return None;
         }
@@ -297,7 +302,7 @@ impl PartitionLog {
         Some((segment, planned))
     }
 
-    /// What becomes of the pages that are written.
+    /// The page cache policy for written data.
     pub(super) fn caching(&self) -> Caching {
         // Every replica reads its own log to compact it.
         if self.is_read() || self.config.read().compact {
@@ -307,7 +312,8 @@ impl PartitionLog {
         }
     }
 
-    /// The same for a sync of all that is published, of which readers have to know.
+    /// The page cache policy for a sync of all published data. Also records the dropped range for
+    /// readers.
     pub(super) fn caching_of_all(&self) -> Caching {
         let caching = self.caching();
         if caching == Caching::Drop {
@@ -317,29 +323,29 @@ impl PartitionLog {
         caching
     }
 
-    /// Entries with a greater index are truncated: others come in their place.
+    /// Discards the speculative writes of entries after `after`, which Raft has truncated.
     pub fn truncate_ahead(&self, after: Option<u64>) {
         self.writer.lock().ahead.truncate(after);
     }
 
-    /// A checkpoint is durable that stands for the entries up to `applied`: the journal refers to
-    /// none of them any more.
+    /// Records that a durable checkpoint covers the entries up to `applied`, so the journal no
+    /// longer references them.
     pub fn settle(&self, applied: u64) {
         self.settled.fetch_max(applied + 1, Ordering::AcqRel);
     }
 
-    /// Whether the journal does not refer to `segment`.
+    /// Whether the journal no longer references `segment`.
     pub(super) fn is_settled(&self, segment: &Segment) -> bool {
         segment.referred_until() <= self.settled.load(Ordering::Acquire)
     }
 
-    /// Whether a closed segment may get another file: neither the journal nor a checkpoint tells
-    /// where something is in it.
+    /// Whether the file of a closed segment may be replaced: neither the journal nor a checkpoint
+    /// references a position in it.
     pub(super) fn may_be_replaced(&self, segment: &Segment) -> bool {
         self.is_settled(segment) && !segment.is_spoilt()
     }
 
-    /// Whether the journal may refer to anything here.
+    /// Whether the journal may reference any segment of this log.
     pub fn is_referred_to(&self) -> bool {
         let writer = self.writer.lock();
         let segments = self.segments.read();
@@ -347,19 +353,19 @@ impl PartitionLog {
         all.any(|segment| !self.is_settled(segment))
     }
 
-    /// Whether segments that were given up could be removed after a checkpoint that covers the
-    /// entries up to `applied`.
+    /// Whether a checkpoint covering the entries up to `applied` would allow retired segments to be
+    /// removed.
     pub fn wants_tidying(&self, applied: u64) -> bool {
         let writer = self.writer.lock();
         let mut given_up = writer.ahead.given_up.iter();
         given_up.any(|segment| segment.referred_until() <= applied.saturating_add(1))
     }
 
-    /// Removes what was given up while the journal referred to it, and cuts closed segments to what
-    /// was published.
+    /// Removes retired segments that the journal no longer references, and truncates closed
+    /// segments to their published length.
     ///
     /// # Errors
-    /// I/O errors, after which it is tried again the next time.
+    /// Returns an I/O error. The next call retries.
     pub fn tidy(&self) -> Result<(), StorageError> {
         if self.settled.load(Ordering::Acquire) == 0 {
             return Ok(());
@@ -384,8 +390,8 @@ impl PartitionLog {
         given_up.into_iter().try_for_each(remove)
     }
 
-    /// Removes the files of a segment that is no part of the log any more, at once or when the
-    /// journal allows it.
+    /// Removes the files of a segment that has left the log, immediately or once the journal no
+    /// longer references it.
     pub(super) fn give_up(
         &self,
         writer: &mut Writer,
@@ -399,9 +405,9 @@ impl PartitionLog {
     }
 }
 
-/// Removes a segment's files. Their blocks are given back when the last handle is closed, which may
-/// take a second where the file system tells the disk of them (`discard`): for a large segment that
-/// is left to a thread of its own.
+/// Removes a segment's files. Their blocks are freed when the last handle is closed, which can take
+/// a second on file systems mounted with `discard`. A large segment is therefore closed on a
+/// separate thread.
 fn remove(segment: Arc<Segment>) -> Result<(), StorageError> {
     const LARGE_BYTES: u64 = 16 << 20;
     let is_large = segment.bytes() >= LARGE_BYTES;
@@ -413,13 +419,13 @@ fn remove(segment: Arc<Segment>) -> Result<(), StorageError> {
     removed.map_err(|e| StorageError::io(segment.path(), e))?;
     if is_large {
         let thread = std::thread::Builder::new().name("segment-end".to_owned());
-        // Without a thread they are closed here.
+        // If the thread cannot be spawned, the files are closed here.
         let _ = thread.spawn(move || drop((segment, indexes)));
     }
     Ok(())
 }
 
-/// The file of a segment, as the journal sees it.
+/// A segment file that the journal references.
 struct SegmentFile {
     file: Arc<SharedFile>,
     segment: Arc<Segment>,
@@ -437,9 +443,9 @@ impl Elsewhere for SegmentFile {
         self.segment.sync_ahead(&self.file, range, self.caching)?;
         loop {
             match self.presence.hold().and_then(|_there| self.dir_sync.sync()) {
-                // Deleted: nobody wants to find it.
+                // The log was deleted, so its directory entries need not be durable.
                 Err(StorageError::Closed { .. }) => return Ok(()),
-                // The folder is one more file to open.
+                // Opening the directory needs a free file descriptor.
                 Err(StorageError::DiskFull { .. }) => std::thread::sleep(FILES_RETRY),
                 synced => return synced,
             }

@@ -23,26 +23,26 @@ pub struct AppendBatch {
     pub origin: BatchOrigin,
 }
 
-/// What became of a batch; the same on every replica.
+/// The outcome of applying a batch. It is the same on every replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AppendOutcome {
     Appended {
         base_offset: Offset,
         last_offset: Offset,
     },
-    /// The producer repeated a batch; these are the offsets it got the first time.
+    /// The producer resent a batch. Holds the offsets of the original.
     Duplicate {
         base_offset: Offset,
         last_offset: Offset,
     },
     Rejected(ProducerRejection),
-    /// A fenced batch came in another place or epoch than it was made for.
+    /// A fenced batch was applied at a different offset or leader epoch than it was built for.
     Fenced,
 }
 
-/// A batch that will be written: its header with offset and epoch set, and the rest of its bytes.
+/// A batch to be written: its header with the offset and epoch set, and its remaining bytes.
 pub(super) struct Accepted<'a> {
-    /// Of its Raft entry; 0 when it was copied from another replica.
+    /// Index of the Raft entry, or 0 if the batch was copied from another replica.
     pub index: u64,
     pub header: BatchHeader,
     patched: [u8; HEADER_BYTES],
@@ -57,21 +57,21 @@ impl Accepted<'_> {
 }
 
 impl PartitionLog {
-    /// Applies batches in order: checks producers, assigns offsets, writes, makes them readable.
-    /// Depends only on what was applied before and on the arguments. When the disk fills on the way
-    /// there are outcomes of the first batches only: the others were not applied and may be given
-    /// again.
+    /// Applies batches in order: validates producer state, assigns offsets, writes the batches and
+    /// makes them readable. The result depends only on the arguments and on previously applied
+    /// batches. If the disk fills up midway, outcomes are returned only for the applied prefix, and
+    /// the rest may be passed again.
     ///
     /// # Errors
-    /// [`StorageError::DiskFull`]: nothing was applied, the same call may be made again. Others
-    /// mean that this replica cannot go on.
+    /// After [`StorageError::DiskFull`] nothing was applied and the call may be retried. Any other
+    /// error is fatal for this replica.
     pub fn append(&self, batches: &[AppendBatch]) -> Result<Vec<AppendOutcome>, StorageError> {
         let _there = self.presence.hold()?;
         let mut writer = self.writer.lock();
         let mut undo = Vec::new();
         let mut outcomes = Vec::with_capacity(batches.len());
         let mut accepted = Vec::with_capacity(batches.len());
-        // Which of `batches` each of `accepted` is.
+        // For each entry of `accepted`, its index in `batches`.
         let mut positions = Vec::with_capacity(batches.len());
         let mut next_offset = self.log_end_offset();
         let headers = batches.iter().map(|b| {
@@ -124,7 +124,7 @@ impl PartitionLog {
                 writer.ahead.note_applied(last);
                 Ok(outcomes)
             }
-            // Part of the run went to an earlier segment and is visible: that much is applied.
+            // Batches written to an earlier segment are already visible and count as applied.
             Err((written, error)) => {
                 let applied = positions[written];
                 take_back(&mut writer, undo, applied);
@@ -139,21 +139,22 @@ impl PartitionLog {
         }
     }
 
-    /// Whether a batch of a client would be appended if it were applied now; `None` while something
-    /// is being written.
+    /// Whether a client's batch would be appended if it were applied now. Returns `None` while a
+    /// write is in progress.
     pub fn would_append(&self, header: &BatchHeader) -> Option<bool> {
         let writer = self.writer.try_lock()?;
         let check = writer.producers.check(header, BatchOrigin::Client, None);
         Some(check == ProducerCheck::Append)
     }
 
-    /// Whether the batch at `offset` was written while nobody read this replica: its pages may have
-    /// to come from the disk.
+    /// Whether the batch at `offset` was written while this replica had no readers, so reading it
+    /// may hit the disk.
     pub fn may_have_left_cache(&self, offset: Offset) -> bool {
         offset < self.dropped_below.load(Ordering::Relaxed)
     }
 
-    /// Writes batches segment by segment; on an error, tells how many are already readable.
+    /// Writes batches segment by segment. An error includes the number of batches that are already
+    /// readable.
     fn write_accepted(
         &self,
         writer: &mut Writer,
@@ -205,8 +206,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Moves the end of the log. A transaction that begins holds the last stable offset before the
-    /// end moves past it; one that was aborted is in the index before the last stable offset moves.
+    /// Advances the log end offset. A new transaction pins the last stable offset before the end
+    /// moves past it. An aborted transaction is indexed before the last stable offset advances.
     fn publish_batch(
         &self,
         writer: &mut Writer,
@@ -231,8 +232,8 @@ impl PartitionLog {
         }
     }
 
-    /// Writes batches that already carry offsets and epochs, as another replica holds them; all
-    /// that are written before an error are readable.
+    /// Writes batches from another replica that already carry offsets and epochs. Batches written
+    /// before an error are readable.
     pub(super) fn append_placed(
         &self,
         batches: &[(BatchHeader, Cow<'_, [u8]>)],
@@ -268,7 +269,7 @@ impl PartitionLog {
     }
 }
 
-/// The batch with its base offset and leader epoch, which the checksum does not cover.
+/// Sets the batch's base offset and leader epoch, which the checksum does not cover.
 pub(super) fn place<'a>(
     header: &BatchHeader,
     bytes: &'a Bytes,
@@ -293,7 +294,7 @@ pub(super) fn place<'a>(
     }
 }
 
-/// What a control batch says; `None` for batches of records.
+/// The transaction marker of a control batch, or `None` for a data batch.
 fn marker_of(header: &BatchHeader, bytes: &[u8]) -> Result<Option<EndTxnMarker>, StorageError> {
     if header.is_control() {
         Ok(EndTxnMarker::parse(bytes)?)
@@ -302,12 +303,13 @@ fn marker_of(header: &BatchHeader, bytes: &[u8]) -> Result<Option<EndTxnMarker>,
     }
 }
 
-/// Index entries hold offsets relative to the segment's base in 31 bits, positions in 31 bits.
+/// Whether the batch can be indexed: an index entry has 31 bits each for the relative offset and
+/// the position.
 pub(super) fn fits_offsets(segment: &Segment, position: u64, header: &BatchHeader) -> bool {
     header.last_offset() - segment.base_offset <= i64::from(i32::MAX) && position <= i32::MAX as u64
 }
 
-/// Takes back what batches from position `from` on did to their producers.
+/// Reverts the producer state changes of the batches from index `from` on.
 fn take_back(
     writer: &mut Writer,
     undo: Vec<(usize, ProducerId, Option<ProducerState>)>,

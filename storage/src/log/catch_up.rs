@@ -1,4 +1,4 @@
-//! Copies a log from another replica: first what it consists of, then the missing batches.
+//! Copies a log from another replica: first its manifest, then the missing batches.
 
 use super::checkpoint::LogState;
 use super::transactions::OpenTransactions;
@@ -11,7 +11,7 @@ use std::borrow::Cow;
 use std::sync::atomic::Ordering;
 
 impl PartitionLog {
-    /// Everything another replica needs besides the batches.
+    /// Encodes the state that another replica needs in addition to the batches.
     pub fn manifest(&self) -> Vec<u8> {
         let gone_below = self.gone_below();
         let writer = self.writer.lock();
@@ -29,19 +29,20 @@ impl PartitionLog {
         .encode_to_vec()
     }
 
-    /// Compaction may have dropped tombstones and markers below this offset: a log that has older
-    /// records from elsewhere would not learn from this one that they are deleted.
+    /// Compaction may have dropped tombstones and markers below this offset. A replica that holds
+    /// older records would not learn from this log that they were deleted.
     pub fn gone_below(&self) -> Offset {
         self.compaction.lock().gone_below
     }
 
-    /// Prepares for the batches `manifest` speaks of. Returns the range `[first, end)` this replica
-    /// lacks: what it has is committed and therefore a prefix, unless the other's log starts later,
-    /// in which case this one starts anew there. One that [`PartitionLog::needs_refresh`] has had
-    /// it.
+    /// Prepares to copy the batches that `manifest` describes, and returns the missing range
+    /// `[first, end)`. The local data is committed and therefore a prefix of the source log. If the
+    /// source starts after the local end, the local log restarts there. If
+    /// [`PartitionLog::needs_refresh`] is true, refresh the log first.
     ///
-    /// Until [`PartitionLog::end_catch_up`] checkpoints stand for the log as it was before: batches
-    /// of a copy that is not whole belong to no applied index, and would be applied once more.
+    /// Until [`PartitionLog::end_catch_up`], checkpoints record the log as it was before the
+    /// catch-up. The batches of an incomplete copy correspond to no applied index and would
+    /// otherwise be applied twice.
     pub fn begin_catch_up(&self, manifest: &[u8]) -> Result<(Offset, Offset), StorageError> {
         let _there = self.presence.hold()?;
         let state = LogState::read(manifest, &self.dir)?;
@@ -58,12 +59,12 @@ impl PartitionLog {
         Ok((self.log_end_offset(), state.end_offset))
     }
 
-    /// During a catch-up: retention has deleted the records below `offset` on another replica.
-    /// Deletes them here too, and continues at `offset` if the log ends before it. Returns the end
-    /// of the log.
+    /// Handles records below `offset` that retention deleted on the source during a catch-up.
+    /// Deletes them locally too, and restarts at `offset` if the log ends before it. Returns the
+    /// log end offset.
     ///
     /// # Errors
-    /// [`StorageError::DiskFull`]: the same call may be made again. I/O errors.
+    /// Returns an I/O error, or [`StorageError::DiskFull`], after which the call may be retried.
     pub fn skip_deleted(&self, offset: Offset) -> Result<Offset, StorageError> {
         if offset <= self.log_end_offset() {
             self.set_log_start_offset(offset)?;
@@ -75,29 +76,30 @@ impl PartitionLog {
         Ok(self.log_end_offset())
     }
 
-    /// Whether the other log may have dropped tombstones and markers that this one has not seen,
-    /// for records that it still has: its segments have to be compared first
+    /// Whether the source may have dropped tombstones or markers that this log has not seen, for
+    /// records that this log still holds. If so, its segments must be refreshed first
     /// ([`PartitionLog::refresh`]).
     ///
     /// # Errors
-    /// [`StorageError::Corrupt`] when the manifest cannot be read.
+    /// Returns [`StorageError::Corrupt`] if the manifest cannot be decoded.
     pub fn needs_refresh(&self, manifest: &[u8]) -> Result<bool, StorageError> {
         let state = LogState::read(manifest, &self.dir)?;
         let (start, end) = (self.log_start_offset(), self.log_end_offset());
         Ok(start.max(state.start_offset) < end && end < state.gone_below)
     }
 
-    /// Whether what is here should be in closed segments before a copy, so that it can be compared.
+    /// Whether the active segment should be rolled before a catch-up, so that all local data can be
+    /// refreshed.
     ///
     /// # Errors
-    /// [`StorageError::Corrupt`] when the manifest cannot be read.
+    /// Returns [`StorageError::Corrupt`] if the manifest cannot be decoded.
     pub fn may_need_refresh(&self, manifest: &[u8]) -> Result<bool, StorageError> {
         let state = LogState::read(manifest, &self.dir)?;
         let compacted = self.config.read().compact || state.gone_below > 0;
         Ok(compacted && self.log_start_offset() < self.log_end_offset())
     }
 
-    /// Drops everything and goes on at `offset`.
+    /// Drops all data and restarts the log at `offset`.
     fn restart_at(&self, writer: &mut Writer, offset: Offset) -> Result<(), StorageError> {
         self.mark_start(offset)?;
         self.dir_sync.need();
@@ -110,7 +112,8 @@ impl PartitionLog {
             self.give_up(writer, segment)?;
         }
         writer.epochs.entries.clear();
-        // Transactions that began before are told by the manifest at the end of the copy.
+        // Transactions that began earlier are restored from the manifest when the catch-up
+        // finishes.
         writer.producers.replace(Default::default());
         writer.open = Default::default();
         self.publish_open(&writer.open);
@@ -119,29 +122,30 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Appends batches as another replica holds them. The first ones may be known already.
+    /// Appends batches copied from another replica. Leading batches that the log already has are
+    /// skipped.
     ///
     /// # Errors
-    /// [`StorageError::Corrupt`] when a checksum does not match or offsets are missing;
-    /// [`StorageError::DiskFull`]: the same call may be made again.
+    /// Returns [`StorageError::Corrupt`] on a checksum mismatch or an offset gap. The call may be
+    /// retried after [`StorageError::DiskFull`].
     pub fn append_copied(&self, bytes: &[u8]) -> Result<(), StorageError> {
         self.append_copy(bytes, None)
     }
 
-    /// As [`PartitionLog::append_copied`], from a log that compaction has taken batches out of:
-    /// these are all up to the offset `until`, and `gone_below` is that log's
-    /// [`PartitionLog::gone_below`]. Offsets that are missing get a batch without records, so
-    /// that the log stays whole until it is compacted here, too.
+    /// Like [`PartitionLog::append_copied`], for a compacted source. `bytes` holds all of its
+    /// batches up to the offset `until`, and `gone_below` is its [`PartitionLog::gone_below`].
+    /// Offset gaps are filled with empty batches, so that the log stays contiguous until it is
+    /// compacted locally.
     ///
     /// # Errors
-    /// As above.
+    /// See [`PartitionLog::append_copied`].
     pub fn append_copied_sparse(
         &self,
         bytes: &[u8],
         until: Offset,
         gone_below: Offset,
     ) -> Result<(), StorageError> {
-        // Whoever copies from here will not find those tombstones either.
+        // Replicas that copy from this log will miss those tombstones too.
         {
             let _there = self.presence.hold()?;
             self.note_gone(gone_below)?;
@@ -159,19 +163,22 @@ impl PartitionLog {
             let header = BatchHeader::parse(rest)?;
             let size = header.size_in_bytes();
             let Some((batch, tail)) = rest.split_at_checked(size) else {
-                return Err(StorageError::corrupt(&self.dir, "a copied batch is cut"));
+                return Err(StorageError::corrupt(
+                    &self.dir,
+                    "a copied batch is truncated",
+                ));
             };
             if batch_crc(batch) != header.crc {
                 return Err(StorageError::corrupt(
                     &self.dir,
                     format!(
-                        "the copied batch at offset {} fails its checksum",
+                        "checksum mismatch in the copied batch at offset {}",
                         header.base_offset
                     ),
                 ));
             }
             rest = tail;
-            // The source's own fillers may reach further than what is asked for.
+            // The source's filler batches may extend beyond the requested range.
             let filler = sparse_until.is_some() && header.is_filler();
             if header.last_offset() < next || filler {
                 continue;
@@ -180,13 +187,13 @@ impl PartitionLog {
                 fill(next, header.base_offset, header.leader_epoch, &mut batches)?;
                 next = header.base_offset;
             }
-            // A new log begins where its first batch does, also before the log start.
+            // An empty log starts at its first batch, even if that is below the log start offset.
             let begins = batches.is_empty() && self.segments.read().is_empty();
             if header.base_offset != next && !begins {
                 return Err(StorageError::corrupt(
                     &self.dir,
                     format!(
-                        "a copied batch begins at {}, {next} is due",
+                        "a copied batch starts at offset {}, expected {next}",
                         header.base_offset
                     ),
                 ));
@@ -206,10 +213,10 @@ impl PartitionLog {
         self.append_placed(&batches)
     }
 
-    /// Takes over producer and epoch state once all batches are there.
+    /// Adopts the manifest's producer and epoch state once all batches are copied.
     ///
     /// # Errors
-    /// [`StorageError::Corrupt`] when the end differs from the manifest's.
+    /// Returns [`StorageError::Corrupt`] if the log end offset differs from the manifest's.
     pub fn finish_catch_up(&self, manifest: &[u8]) -> Result<(), StorageError> {
         let state = LogState::read(manifest, &self.dir)?;
         let shares = state.shares(&self.dir)?;
@@ -219,7 +226,10 @@ impl PartitionLog {
             if end != state.end_offset {
                 return Err(StorageError::corrupt(
                     &self.dir,
-                    format!("copied up to {end} instead of {}", state.end_offset),
+                    format!(
+                        "catch-up ended at offset {end}, expected {}",
+                        state.end_offset
+                    ),
                 ));
             }
             writer.producers.replace(state.producers());
@@ -234,20 +244,20 @@ impl PartitionLog {
         self.set_log_start_offset(state.start_offset)
     }
 
-    /// Checkpoints stand for the present log again: the copy's applied index is known now.
+    /// Resumes checkpointing the current state, now that the applied index of the copy is known.
     pub fn end_catch_up(&self) {
         self.writer.lock().before_copy = None;
     }
 }
 
-/// Adds batches without records for the offsets `[from, until)`.
+/// Adds empty batches for the offsets `[from, until)`.
 fn fill(
     from: Offset,
     until: Offset,
     epoch: LeaderEpoch,
     batches: &mut Vec<(BatchHeader, Cow<'_, [u8]>)>,
 ) -> Result<(), StorageError> {
-    /// A batch's last offset is told relative to its first in 31 bits.
+    /// A batch's last offset delta is limited to 31 bits.
     const OFFSETS_MAX: i64 = 1 << 30;
     let mut next = from;
     while next < until {

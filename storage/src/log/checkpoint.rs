@@ -1,4 +1,4 @@
-//! The log's state as journaled at a checkpoint, and as handed to a replica that catches up.
+//! The log's state, as journaled at a checkpoint and as sent to a replica that is catching up.
 
 use super::epochs::LeaderEpochs;
 use super::producers::{ProducedBatch, ProducerState, Producers};
@@ -10,7 +10,7 @@ use std::path::Path;
 
 const VERSION: u32 = 1;
 
-/// Everything besides the batches.
+/// All state of a log except its batches.
 #[derive(Clone, PartialEq, Message)]
 pub struct LogState {
     #[prost(uint32, tag = "1")]
@@ -19,32 +19,32 @@ pub struct LogState {
     pub start_offset: i64,
     #[prost(int64, tag = "3")]
     pub end_offset: i64,
-    /// Base offset of the segment being written.
+    /// Base offset of the active segment.
     #[prost(int64, tag = "4")]
     pub segment_base: i64,
-    /// Its length.
+    /// Length of the active segment.
     #[prost(uint64, tag = "5")]
     pub segment_bytes: u64,
     #[prost(message, repeated, tag = "6")]
     pub epochs: Vec<Epoch>,
     #[prost(message, repeated, tag = "7")]
     pub producers: Vec<Producer>,
-    /// In a manifest: tombstones and markers below this offset may be gone from the batches.
+    /// Manifests only: tombstones and markers below this offset may have been compacted away.
     #[prost(int64, tag = "8")]
     pub gone_below: i64,
     /// See [`Producers::forgotten_below`].
     #[prost(int64, tag = "9")]
     pub producers_forgotten_below: i64,
-    /// Closed segments whose files are longer than they.
+    /// Closed segments whose files extend beyond their valid length.
     #[prost(message, repeated, tag = "10")]
     pub cuts: Vec<Cut>,
-    /// How far share groups are: from `metadata.version` 6 on.
+    /// Share group progress. Present from `metadata.version` 6.
     #[prost(message, repeated, tag = "11")]
     pub shares: Vec<ProgressRecord>,
 }
 
-/// Where a closed segment ends. What lies behind was written before it was committed, and is not
-/// needed any more.
+/// The valid length of a closed segment. Data beyond it was written speculatively and is no longer
+/// needed.
 #[derive(Clone, PartialEq, Message)]
 pub struct Cut {
     #[prost(int64, tag = "1")]
@@ -128,7 +128,7 @@ impl LogState {
         }
     }
 
-    /// Length of a closed segment whose file may be longer.
+    /// The valid length of a closed segment whose file may be longer.
     pub fn cut_of(&self, segment_base: Offset) -> Option<u64> {
         let cut = self.cuts.iter().find(|c| c.segment_base == segment_base);
         cut.map(|cut| cut.segment_bytes)
@@ -138,7 +138,7 @@ impl LogState {
         let state = LogState::decode(bytes)
             .map_err(|e| StorageError::corrupt(path, format!("log state: {e}")))?;
         if state.version == 0 {
-            return Err(StorageError::corrupt(path, "log state: it has no version"));
+            return Err(StorageError::corrupt(path, "log state: missing version"));
         }
         if state.version != VERSION {
             let what = format!("log state version {}", state.version);
@@ -147,10 +147,10 @@ impl LogState {
         Ok(state)
     }
 
-    /// The segments are gone: an empty log that goes on at its end.
+    /// Drops all segments, leaving an empty log at the same end offset.
     pub fn forget_segments(&mut self) {
         if self.segment_bytes > 0 {
-            // Its file may stay for a while.
+            // The segment's file may not be removed immediately.
             self.cuts.push(Cut {
                 segment_base: self.segment_base,
                 segment_bytes: self.segment_bytes,

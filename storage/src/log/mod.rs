@@ -1,14 +1,17 @@
 //! The log of one partition: committed record batches in Kafka's file formats.
 //!
-//! The log is the state machine of the partition's Raft group, so it holds committed batches only
-//! and nothing in it is ever taken back. [`PartitionLog`] is the whole; `segment` and `index` are
-//! its files, `seek` finds batches in them, `window` maps them. `append` writes, and `ahead` what
-//! is not committed yet; `read` reads up to one of the `readable` ends. `producers` recognises
-//! repeated batches, `transactions` knows which transactions are open and `txn_index` which were
-//! aborted, `epochs` knows the leader epochs, `shares` how far share groups are, `flush` makes it
-//! durable and `together` many of them, `catch_up` copies it from another replica, `mend` replaces
-//! what the disk has damaged, `start` gives up old records, `compaction` those that later ones
-//! replace.
+//! The log is the state machine of the partition's Raft group, so it exposes only committed batches
+//! and is never truncated at the end. [`PartitionLog`] is the entry point.
+//!
+//! - Files: `segment` and `index` hold the data, `seek` finds batches and `window` maps them.
+//! - Writes: `append` applies committed batches and `speculative` writes uncommitted ones early.
+//!   `flush` makes one log durable and `batch_flush` many.
+//! - Reads: `read` reads up to one of the `watermarks`.
+//! - State: `producers` detects duplicate batches, `transactions` tracks open transactions,
+//!   `txn_index` aborted ones, `epochs` leader epochs and `shares` the progress of share groups.
+//! - Replication: `catch_up` copies the log from another replica and `repair` replaces corrupt
+//!   data.
+//! - Cleanup: `start` deletes old records and `compaction` removes superseded ones.
 
 mod ahead;
 mod append;
@@ -85,67 +88,69 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use transactions::{NONE_OPEN, OpenTransactions};
 use txn_index::TxnIndex;
 
-/// Mutable state of the one writer.
+/// Mutable state of the single writer.
 struct Writer {
     producers: Producers,
-    /// The transactions open in `producers`, of what is published.
+    /// The open transactions in `producers`, limited to published batches.
     open: OpenTransactions,
     epochs: LeaderEpochs,
     shares: Shares,
-    /// They are not what `leader-epoch-checkpoint` says.
+    /// Set when `epochs` differs from the `leader-epoch-checkpoint` file.
     epochs_dirty: Arc<AtomicBool>,
-    /// The log as it was before the copy under way: what a checkpoint taken meanwhile stands for.
+    /// The state before the catch-up in progress. Checkpoints taken during the catch-up record this
+    /// state.
     before_copy: Option<LogState>,
-    /// Compaction is replacing segments: files are not to be removed meanwhile.
+    /// Set while compaction replaces segments. No files may be removed meanwhile.
     swapping: bool,
     ahead: Ahead,
 }
 
-/// One partition's log. One writer at a time, any number of readers.
+/// The log of one partition. Allows one writer at a time and any number of readers.
 pub struct PartitionLog {
     dir: PathBuf,
     topic_id: [u8; 16],
     config: RwLock<LogConfig>,
     writer: Mutex<Writer>,
     dir_sync: Arc<DirSync>,
-    /// By base offset; the last one is being written.
+    /// Sorted by base offset. The last segment is the active one.
     segments: RwLock<Vec<Arc<Segment>>>,
     start: AtomicI64,
-    /// The last start that this process has noted in the folder. Taken within `writer`, or alone.
+    /// The last log start offset that this process persisted in the directory. Lock it after
+    /// `writer`, or alone.
     marked_start: Mutex<Offset>,
     end: AtomicI64,
     /// First offset of the earliest open transaction, or [`NONE_OPEN`].
     first_open: AtomicI64,
     presence: Arc<Presence>,
-    /// Whether consumers read this replica.
+    /// Tracks whether consumers read this replica.
     readers: Readers,
-    /// Offset below which what was written may have left the page cache.
+    /// Data below this offset may have been dropped from the page cache.
     dropped_below: AtomicI64,
-    /// After the last Raft entry that the journal does not refer to any more.
+    /// One past the last Raft entry that the journal no longer references.
     settled: AtomicU64,
-    /// How far compaction has come.
+    /// Compaction progress.
     compaction: Mutex<CompactionState>,
-    /// Held by a compaction from its beginning to its end.
+    /// Held for the duration of a compaction.
     compacting: Mutex<()>,
-    /// Held, outside of `writer`, while segments are replaced or all of them go.
+    /// Held while segments are replaced or all are removed. Lock it before `writer`.
     swap_lock: Mutex<()>,
 }
 
-/// A producer as admin tools show it.
+/// Producer state, as shown by admin tools.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProducerInfo {
     pub producer_id: ProducerId,
     pub epoch: i16,
-    /// −1 when nothing was written in this epoch.
+    /// −1 if the producer has written nothing in this epoch.
     pub last_sequence: i32,
     pub last_timestamp: i64,
-    /// Of the last marker.
+    /// Coordinator epoch of the last transaction marker.
     pub coordinator_epoch: Option<i32>,
-    /// Where the open transaction began.
+    /// First offset of the open transaction.
     pub txn_first_offset: Option<Offset>,
 }
 
-/// A segment as tools show it.
+/// A segment, as shown by admin tools.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SegmentInfo {
     pub base_offset: Offset,
@@ -154,11 +159,12 @@ pub struct SegmentInfo {
 }
 
 impl PartitionLog {
-    /// Opens the log in `dir`. `checkpoint` is what [`FlushTicket::finish`] gave last: everything
-    /// past it is cut, as nothing past it is known to be whole. Without one the log starts empty.
+    /// Opens the log in `dir`. `checkpoint` is the last result of [`FlushTicket::finish`]. Data
+    /// beyond the checkpoint may be incomplete and is truncated. Without a checkpoint the log
+    /// starts empty.
     ///
     /// # Errors
-    /// [`StorageError::Corrupt`] when synced bytes are missing; I/O errors.
+    /// Returns [`StorageError::Corrupt`] if synced bytes are missing, or an I/O error.
     pub fn open(
         dir: &Path,
         topic_id: [u8; 16],
@@ -190,7 +196,7 @@ impl PartitionLog {
             .as_ref()
             .map_or((0, 0), |s| (s.start_offset, s.end_offset));
         let mut epochs = state.as_ref().map(LogState::epochs).unwrap_or_default();
-        // The start may have moved since the checkpoint.
+        // The log start offset may have advanced since the checkpoint.
         epochs.trim_front(start);
         let producers = state.as_ref().map(LogState::producers).unwrap_or_default();
         let open = OpenTransactions::of(&producers);
@@ -204,7 +210,7 @@ impl PartitionLog {
                 open,
                 epochs,
                 shares: shares.unwrap_or_default(),
-                // What was written before may be gone with the power.
+                // The previously written file may have been lost in a power failure.
                 epochs_dirty: Arc::new(AtomicBool::new(state.is_some())),
                 before_copy: None,
                 swapping: false,
@@ -231,7 +237,7 @@ impl PartitionLog {
         self.start.load(Ordering::Acquire)
     }
 
-    /// The high watermark: the log holds committed batches only.
+    /// Equals the high watermark, because the log holds only committed batches.
     pub fn log_end_offset(&self) -> Offset {
         self.end.load(Ordering::Acquire)
     }
@@ -277,7 +283,7 @@ impl PartitionLog {
             .collect()
     }
 
-    /// Producers remembered.
+    /// Number of producers whose state is retained.
     pub fn producer_count(&self) -> usize {
         self.writer.lock().producers.len()
     }
@@ -287,51 +293,52 @@ impl PartitionLog {
         self.writer.lock().producers.wants_expiry(expiry)
     }
 
-    /// Before the first append, and on all replicas alike: a producer that has never written here
-    /// begins at sequence 0. Otherwise it may begin anywhere.
+    /// Requires a producer that has never written to this log to start at sequence 0; by default
+    /// any sequence is accepted. Call it before the first append, and on all replicas alike.
     pub fn require_first_sequences(&self) {
         self.writer.lock().producers.require_first_sequences();
     }
 
-    /// Forgets producers, as a leader has decided.
+    /// Applies a producer expiry that the leader proposed.
     pub fn expire_producers(&self, expiry: &ProducerExpiry) {
         self.writer.lock().producers.expire(expiry);
     }
 
-    /// Applies a change of a share group's progress, from the Raft entry `index`: where the group
-    /// was taken over last, 0 when it is forgotten; `None` when it was decided from another
-    /// version.
+    /// Applies a change to a share group's progress from the Raft entry `index`. Returns the index
+    /// of the group's last takeover, 0 if the group was deleted, or `None` if the change was based
+    /// on another version.
     pub fn apply_share(&self, index: u64, change: &ShareChange) -> Option<u64> {
         self.writer.lock().shares.apply(index, change)
     }
 
-    /// Which version a share group's progress has; `None` where it has not begun.
+    /// The version of a share group's progress, or `None` if the group has not started on this
+    /// partition.
     pub fn share_version(&self, group: &str) -> Option<ShareVersion> {
         let writer = self.writer.lock();
         writer.shares.get(group).map(|progress| progress.version)
     }
 
-    /// How far a share group is; `None` where it has not begun.
+    /// The progress of a share group, or `None` if the group has not started on this partition.
     pub fn share_progress(&self, group: &str) -> Option<ShareProgress> {
         self.writer.lock().shares.get(group).cloned()
     }
 
-    /// The share groups that have begun here.
+    /// The share groups that have started on this partition.
     pub fn share_groups(&self) -> Vec<String> {
         let writer = self.writer.lock();
         writer.shares.groups().map(str::to_owned).collect()
     }
 
-    /// Closes the files of all that is synced; they are opened again when they are needed.
+    /// Closes the files of all synced segments. They are reopened on demand.
     pub fn close_files(&self) {
         self.segments.read().iter().for_each(|s| s.close_file());
     }
 
-    /// Syncs what has to be, and closes all files. False when none was open.
+    /// Syncs pending data and closes all files. Returns false if no file was open.
     ///
     /// # Errors
-    /// [`StorageError::DiskFull`]: the same call may be made again. After any other error the file must
-    /// not be relied on.
+    /// The call may be retried after [`StorageError::DiskFull`]. After any other error the file
+    /// must not be relied on.
     pub fn sync_and_close_files(&self) -> Result<bool, StorageError> {
         let open: Vec<_> = {
             let segments = self.segments.read();
@@ -348,8 +355,8 @@ impl PartitionLog {
         Ok(!open.is_empty())
     }
 
-    /// Lets go of what nobody has used lately: of mappings, so that an idle partition costs no address
-    /// space and no resident pages, and of word that consumers read here.
+    /// Unmaps windows that were not used recently, so that an idle partition costs no address space
+    /// and no resident pages. Also ages the record of consumer reads.
     pub fn release_idle(&self) {
         self.readers.pass();
         for segment in self.segments.read().iter() {
@@ -357,15 +364,15 @@ impl PartitionLog {
         }
     }
 
-    /// Removes the log's folder. Reads under way keep their bytes.
+    /// Removes the log's directory. Reads in flight keep their data.
     pub fn delete(&self) -> Result<(), StorageError> {
-        // A compaction under way sees that soon.
+        // A running compaction notices this and stops.
         self.presence.end();
         let _writer = self.writer.lock();
         let segments = std::mem::take(&mut *self.segments.write());
         let large = segments.iter().filter(|s| !s.is_small());
         for segment in large.take(blocks::FILES_MAX) {
-            // Open files give their blocks back little by little.
+            // Keeping the file open lets its blocks be freed gradually.
             let _ = segment.pin();
         }
         match std::fs::remove_dir_all(&self.dir) {
@@ -380,12 +387,12 @@ impl PartitionLog {
         self.presence.check()
     }
 
-    /// Epoch of the record at `offset`.
+    /// Leader epoch of the record at `offset`.
     pub fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
         self.writer.lock().epochs.at(offset)
     }
 
-    /// KIP-320: the largest epoch not above `asked`, and its end offset.
+    /// Returns the largest epoch not above `requested`, and its end offset (KIP-320).
     pub fn epoch_end_offset(
         &self,
         asked: LeaderEpoch,
@@ -406,8 +413,8 @@ fn list_segments(dir: &Path) -> Result<Vec<Offset>, StorageError> {
     Ok(bases)
 }
 
-/// Removes what an earlier log has left in the folder: one of a topic of the same name, or of this
-/// partition before the journal had anything of it.
+/// Removes the files that an earlier log left in the directory. That log belonged to a topic of the
+/// same name, or to this partition before it had any journal entries.
 fn clear(dir: &Path) -> Result<(), StorageError> {
     compaction::forget(dir)?;
     CompactionState::clear(dir)?;
@@ -424,8 +431,8 @@ fn remove_segments(dir: &Path, which: impl Fn(Offset) -> bool) -> Result<(), Sto
     Ok(())
 }
 
-/// Lets `state` begin where the log was last known to begin. All it speaks of may be gone since:
-/// the log is then empty at its end, and replay goes on from there.
+/// Advances `state` to the persisted log start offset. All data that `state` describes may have
+/// been deleted since. The log is then empty at its end offset, and replay continues from there.
 fn take_over_log_start(dir: &Path, state: &mut LogState) -> Result<(), StorageError> {
     let Some(marked) = files::marked_log_start(dir)? else {
         return Ok(());
@@ -437,8 +444,8 @@ fn take_over_log_start(dir: &Path, state: &mut LogState) -> Result<(), StorageEr
         state.segment_bytes = 0;
     }
     if marked > state.end_offset {
-        // A copy that was to begin there was interrupted. What is appended from here on lies below
-        // the mark, and must not be taken for removed at the next start.
+        // A catch-up that was to start at the mark was interrupted. New appends lie below the mark
+        // and must not be treated as deleted at the next startup.
         files::lower_log_start(dir, state.end_offset)?;
     }
     Ok(())
@@ -457,7 +464,7 @@ fn open_segments(
     let mut segments = Vec::with_capacity(bases.len() + 1);
     let mut damaged = Vec::new();
     for (i, base) in bases.iter().copied().enumerate() {
-        // Wholly below the log start: its removal had begun.
+        // The segment is entirely below the log start offset, so its removal was interrupted.
         if bases
             .get(i + 1)
             .is_some_and(|next| *next <= state.start_offset)
@@ -499,14 +506,14 @@ fn open_segments(
         return Err(StorageError::corrupt(
             dir,
             format!(
-                "the segment that begins at {} is missing",
+                "the segment with base offset {} is missing",
                 state.segment_base
             ),
         ));
     }
     for which in damaged {
         tracing::warn!(
-            "{}: building an index of aborted transactions anew",
+            "{}: rebuilding the aborted transaction index",
             dir.display()
         );
         transactions::rebuild_index(&segments, which)?;
@@ -520,13 +527,13 @@ fn open_segments(
         return Err(StorageError::corrupt(
             dir,
             format!(
-                "no segment holds the log start offset {}",
+                "no segment contains the log start offset {}",
                 state.start_offset
             ),
         ));
     }
-    // The one being written has its file with its first batch only. Without it, the next checkpoint
-    // would take the closed one before it for the one being written.
+    // The active segment gets its file only with its first batch. Without an empty active segment,
+    // the next checkpoint would treat the preceding closed segment as active.
     if state.segment_bytes == 0 && !segments.is_empty() {
         let next = Segment::create(dir, state.end_offset, config.segment_bytes);
         segments.push(Arc::new(next));

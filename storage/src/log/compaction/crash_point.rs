@@ -1,4 +1,4 @@
-//! Places at which a test may look at what a crash would leave.
+//! Hooks at which a test can inspect the files that a crash would leave.
 
 #[cfg(not(test))]
 pub fn passed() {}
@@ -24,7 +24,7 @@ mod watch {
         });
     }
 
-    /// Calls `look` at each place that `work` passes on this thread.
+    /// Calls `hook` at each crash point that `work` passes on this thread.
     pub fn watch<T>(look: impl FnMut() + 'static, work: impl FnOnce() -> T) -> T {
         LOOK.set(Some(Box::new(look)));
         let done = work();

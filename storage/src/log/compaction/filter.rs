@@ -1,4 +1,4 @@
-//! Decides what is left of each batch. Plain data in, plain data out.
+//! Decides which records of each batch are retained. Performs no I/O.
 
 use super::offset_map::OffsetMap;
 use super::transactions::Transactions;
@@ -9,46 +9,47 @@ use crate::batch::{BatchError, BatchHeader};
 use crate::ids::{Offset, ProducerId};
 use std::collections::HashMap;
 
-/// What is left of a batch.
+/// The retained part of a batch.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Left {
-    /// All of it, byte for byte.
+    /// The whole batch, byte for byte.
     Same,
-    /// These bytes; the offsets it stands for are the same.
+    /// A rebuilt batch that covers the same offsets.
     Changed(Vec<u8>),
     Nothing,
 }
 
-/// What the log remembers last of a producer that is still active.
+/// The last write of a producer that is still active.
 #[derive(Debug, Clone, Copy)]
 pub struct LastOfProducer {
     pub epoch: i16,
-    /// Last offset of its last batch that is not a marker.
+    /// Last offset of the producer's last data batch.
     pub last_data_offset: Option<Offset>,
 }
 
-/// One walk through the log.
+/// The state of one pass over the log.
 pub struct Filter<'a> {
     pub map: &'a OffsetMap,
-    /// The map knows the keys below this offset; later records stay.
+    /// The map covers the keys below this offset. Later records are retained.
     pub limit: Offset,
     pub now_ms: i64,
     pub delete_retention_ms: i64,
     pub producers: &'a HashMap<ProducerId, LastOfProducer>,
     pub transactions: Transactions,
-    /// The first delete horizon among what is left.
+    /// The earliest delete horizon among the retained batches.
     pub horizon_ms: Option<i64>,
-    /// Tombstones and markers that are dropped lie below this offset.
+    /// All dropped tombstones and markers lie below this offset.
     pub gone_below: Offset,
     pub records_read: u64,
     pub records_left: u64,
 }
 
 impl Filter<'_> {
-    /// `needed` batches stay, if without records, so that their last offset is not forgotten.
+    /// Filters a batch. A `needed` batch is retained, empty if necessary, to preserve its last
+    /// offset.
     ///
     /// # Errors
-    /// [`BatchError`] when a batch cannot be built anew.
+    /// Returns [`BatchError`] if the batch cannot be rebuilt.
     pub fn apply(
         &mut self,
         header: &BatchHeader,
@@ -90,7 +91,7 @@ impl Filter<'_> {
         let parsed = decompressed(header, batch);
         let records = match &parsed {
             Ok(records) => records,
-            // The producer sent it so. What cannot be looked at cannot be compacted.
+            // The producer sent undecodable records, which cannot be compacted.
             Err(_) => return Ok(self.same(header)),
         };
         let walked = record_slices(header, records, |record| {
@@ -130,7 +131,7 @@ impl Filter<'_> {
         if offset >= self.limit {
             return true;
         }
-        // As in Kafka, a record without a key has no place in a compacted log.
+        // As in Kafka, compaction drops records without a key.
         let Some(key) = record.key else { return false };
         let last = self.map.get(key).is_none_or(|last| last <= offset);
         if last && !record.has_value && expired {
@@ -140,7 +141,8 @@ impl Filter<'_> {
         last
     }
 
-    /// As in Kafka: what tells the producer's last sequence, or its epoch if there is no sequence.
+    /// Whether the batch carries the producer's last sequence, or its epoch if it has no sequence.
+    /// Kafka retains such batches too.
     fn is_last_of_producer(&self, header: &BatchHeader) -> bool {
         if !header.is_idempotent() {
             return false;

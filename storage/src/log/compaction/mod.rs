@@ -1,15 +1,13 @@
-//! Compaction: of each key, only the last record stays (`cleanup.policy=compact`).
+//! Log compaction: keeps only the last record of each key (`cleanup.policy=compact`).
 //!
-//! The rules are those of Kafka's `Cleaner`. Each replica compacts by itself: offsets and order
-//! stay, so that replicas still agree about every record that any of them has. A round notes the
-//! last offset of each key of the part not compacted yet ([`OffsetMap`], as much of it as the
-//! memory holds), then writes every closed segment up to there anew without the records that a
-//! later one replaces ([`filter`]), and puts the new segments in the place of the old ones
-//! ([`swap`]).
+//! The rules are those of Kafka's `Cleaner`. Each replica compacts independently. Offsets and order
+//! are preserved, so replicas still agree on every record that they hold. A round records the last
+//! offset of each key in as much of the dirty section as fits in memory ([`OffsetMap`]), rewrites
+//! every closed segment up to that point without the superseded records ([`filter`]), and replaces
+//! the old segments with the new ones ([`swap`]).
 //!
-//! A segment that is written anew ends with the same offset as before, if need be with a batch
-//! without records, so that a lost end is still noticed. Between its batches offsets may be
-//! missing: it is *sparse*.
+//! A rewritten segment keeps its end offset, with an empty batch if necessary, so that a lost tail
+//! is still detected. It may have offset gaps between its batches, and is then called *sparse*.
 
 pub mod crash_point;
 mod filter;
@@ -40,77 +38,77 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use transactions::Transactions;
 
-/// What one call of [`PartitionLog::compact`] may use and has to heed.
+/// Resources and limits for one call of [`PartitionLog::compact`].
 pub struct CompactionRun<'a> {
-    /// Milliseconds since 1970.
+    /// Milliseconds since the Unix epoch.
     pub now_ms: i64,
-    /// Segments that end at or below this offset may be written anew. The journal's durable
-    /// checkpoint must not speak of a later one as closed: see
-    /// [`PartitionLog::active_base_offset`].
+    /// Segments that end at or below this offset may be rewritten. It must not exceed the active
+    /// segment of the journal's durable checkpoint: see [`PartitionLog::active_base_offset`].
     pub closed_before: Offset,
-    /// For the offsets of keys; at least one key always fits.
+    /// Memory for the offset map. At least one key always fits.
     pub memory_bytes: usize,
     pub pace: &'a Pace,
-    /// Asked often; after a no, what is not finished is given up.
+    /// Polled frequently. Once it returns false, unfinished work is discarded.
     pub go_on: &'a dyn Fn() -> bool,
 }
 
-/// What compaction has done.
+/// Statistics of a compaction.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CompactionReport {
-    /// Rounds; more than one when the keys did not fit into memory at once.
+    /// Number of rounds. More than one if the keys did not all fit in memory.
     pub rounds: u32,
-    /// Bytes of the segments that were looked at, each time they were read.
+    /// Bytes read from segments, including repeated reads.
     pub bytes_read: u64,
     pub bytes_written: u64,
     pub records_read: u64,
     pub records_left: u64,
-    /// Segments that were replaced, and those that took their place.
+    /// Number of segments replaced; `segments_after` counts their replacements.
     pub segments_before: usize,
     pub segments_after: usize,
-    /// An offset at which a segment is damaged, which ended the call.
+    /// The offset of a corrupt batch that stopped the compaction.
     pub damaged_at: Option<Offset>,
 }
 
-/// Whether a log wants to be compacted.
+/// How urgently a log needs compaction.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct CompactionNeed {
-    /// Share of the bytes that could be compacted and are not.
+    /// Fraction of the cleanable bytes that is not compacted yet.
     pub dirty_ratio: f64,
-    /// By ratio, by `max.compaction.lag.ms`, or because tombstones may go.
+    /// Whether compaction is due because of the dirty ratio, `max.compaction.lag.ms` or expired
+    /// tombstones.
     pub is_due: bool,
 }
 
-/// A closed segment and the offset it ends at.
+/// A closed segment and its end offset.
 type Closed = (Arc<Segment>, Offset);
 
-/// What a round is about.
+/// The scope of a compaction round.
 struct Plan {
-    /// All segments that may be written anew, from the log's first on.
+    /// All segments that may be rewritten, starting with the first of the log.
     segments: Vec<Closed>,
-    /// The part whose keys are not known to be unique.
+    /// `from..until` is the dirty section, whose keys may not be unique.
     from: Offset,
     until: Offset,
 }
 
 impl PartitionLog {
-    /// Base offset of the segment being written. Once a checkpoint that was begun after this call
-    /// is durable, segments that end at or below it may be compacted: until then a crash may
-    /// bring back a checkpoint that knows the length of one of them.
+    /// Base offset of the active segment. Segments that end at or below it may be compacted once a
+    /// checkpoint started after this call is durable. Until then, a crash could restore a
+    /// checkpoint that records the length of one of them.
     pub fn active_base_offset(&self) -> Offset {
         let writer = self.writer.lock();
         let active = self.segments.read().last().map_or(0, |s| s.base_offset);
-        // Checkpoints stand for what was there before a copy.
+        // During a catch-up, checkpoints record the state from before it.
         let before = writer.before_copy.as_ref().map(|b| b.segment_base);
         before.map_or(active, |before| active.min(before))
     }
 
-    /// Whether `cleanup.policy` has `compact`.
+    /// Whether `cleanup.policy` includes `compact`.
     pub fn is_compacted(&self) -> bool {
         self.config.read().compact
     }
 
-    /// Whether compaction is worth while; `None` when nothing can be compacted.
+    /// Reports whether compaction is due, or `None` if nothing is cleanable.
     pub fn compaction_need(&self, now_ms: i64) -> Option<CompactionNeed> {
         let config = self.config.read().clone();
         let state = *self.compaction.lock();
@@ -131,10 +129,11 @@ impl PartitionLog {
         })
     }
 
-    /// Compacts what can be compacted now. Blocks on the disk for as long as that takes.
+    /// Compacts everything that is cleanable now. Blocks on disk I/O until it is done.
     ///
     /// # Errors
-    /// [`StorageError::DiskFull`] and I/O errors: the log is as it was, or compacted in part.
+    /// Returns [`StorageError::DiskFull`] or an I/O error. The log is then unchanged or partly
+    /// compacted.
     pub fn compact(&self, run: &CompactionRun<'_>) -> Result<CompactionReport, StorageError> {
         let mut report = CompactionReport::default();
         let Some(_alone) = self.compacting.try_lock() else {
@@ -169,7 +168,7 @@ impl PartitionLog {
         }
     }
 
-    /// One round; whether it was the last one that is needed, `None` when it was given up.
+    /// Runs one round. Returns whether it was the last round needed, or `None` if it was aborted.
     fn round(
         &self,
         config: &LogConfig,
@@ -216,7 +215,7 @@ impl PartitionLog {
         Ok(Some(limit >= plan.until))
     }
 
-    /// Changes what is remembered of compaction, durably.
+    /// Updates and persists the compaction state.
     fn note_compaction(
         &self,
         change: impl FnOnce(&mut CompactionState),
@@ -231,7 +230,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// What can be compacted: closed segments of stable records, old enough to be touched.
+    /// Selects the cleanable segments: closed, below the last stable offset and older than the
+    /// minimum lag.
     fn plan(
         &self,
         config: &LogConfig,
@@ -261,7 +261,7 @@ impl PartitionLog {
         })
     }
 
-    /// Fills the map from the part not compacted yet; returns the offset up to which it fitted.
+    /// Fills the offset map from the dirty section. Returns the offset up to which the keys fit.
     fn note_keys(
         &self,
         plan: &Plan,
@@ -273,7 +273,8 @@ impl PartitionLog {
         let clean = plan.segments.partition_point(|(_, end)| *end <= plan.from);
         let dirty = &plan.segments[clean..];
         let first = dirty.first().map_or(plan.until, |(s, _)| s.base_offset);
-        // Those whose markers come before are over: later batches of the same producers count.
+        // Ignore transactions that ended earlier, so that later batches of their producers are
+        // kept.
         let aborted = aborted.iter().filter(|a| a.last_offset >= first);
         let mut transactions = Transactions::new(aborted.copied().collect());
         for (segment, _) in dirty {
@@ -285,7 +286,7 @@ impl PartitionLog {
                     Ok(None) => break,
                     Err(error) => {
                         report.damaged_at = Some(at);
-                        tracing::warn!("compaction stops: {error}");
+                        tracing::warn!("compaction stopped: {error}");
                         return Ok(None);
                     }
                 };
@@ -308,7 +309,7 @@ impl PartitionLog {
         Ok(Some(plan.until))
     }
 
-    /// Producers whose last batch must not be forgotten.
+    /// The producers whose last batch must be retained.
     fn last_of_producers(&self) -> HashMap<ProducerId, LastOfProducer> {
         let writer = self.writer.lock();
         let states = writer.producers.sorted().into_iter();
@@ -324,7 +325,8 @@ impl PartitionLog {
     }
 }
 
-/// Notes the keys of a batch from offset `from` on; returns the first offset that did not fit.
+/// Adds the keys of a batch from offset `from` on to the map. Returns the first offset that did not
+/// fit.
 fn note_batch(
     map: &mut OffsetMap,
     from: Offset,
@@ -333,7 +335,7 @@ fn note_batch(
 ) -> Option<Offset> {
     use crate::batch::rebuild::{decompressed, record_slices};
     let mut full_at = None;
-    // Records that cannot be looked at stay, and replace nothing.
+    // Records that cannot be decoded are kept and supersede nothing.
     let records = decompressed(header, batch).ok()?;
     let walked = record_slices(header, &records, |_| ());
     walked.ok()?;
@@ -359,7 +361,7 @@ impl Plan {
         &self.segments[..count]
     }
 
-    /// Whether a record has stayed uncompacted for too long.
+    /// Whether a record has exceeded `max.compaction.lag.ms`.
     fn lags(&self, config: &LogConfig, now_ms: i64) -> bool {
         if config.max_compaction_lag_ms == i64::MAX {
             return false;
@@ -367,7 +369,7 @@ impl Plan {
         let dirty = self.segments.iter().filter(|(_, end)| *end > self.from);
         dirty
             .filter_map(|(segment, _)| segment.header_at(0).ok())
-            // Nobody knows how old the others are.
+            // The age of a batch without a timestamp is unknown.
             .filter(|(header, _)| header.max_timestamp >= 0)
             .any(|(header, _)| {
                 let age_ms = now_ms.saturating_sub(header.max_timestamp);

@@ -1,19 +1,20 @@
-//! The last offset of each key, in memory that never grows.
+//! A fixed-size map from each key to its last offset.
 
 use crate::ids::Offset;
 use std::hash::{BuildHasher, RandomState};
 
-/// Bytes of an entry: 128 bits of hash and the offset.
+/// Size of an entry: a 128-bit hash and the offset.
 pub const ENTRY_BYTES: usize = 24;
-/// Share of the entries that are used at most, as Kafka's `log.cleaner.io.buffer.load.factor`.
+/// Maximum fraction of entries in use, like Kafka's `log.cleaner.io.buffer.load.factor`.
 const LOAD_FACTOR: f64 = 0.9;
 
-/// Two halves of the key's hash, and the offset plus one; 0 there is a free entry.
+/// The two halves of the key's hash, and the offset plus one. A zero offset field marks a free
+/// entry.
 type Entry = [u64; 3];
 
-/// Maps hashes of keys to offsets. Keys themselves are not kept: two keys whose 128 bits of keyed
-/// SipHash agree would be taken for one. Among 10⁹ keys that happens with a probability of 10⁻²¹,
-/// and nobody can choose such keys, as the hash's own key is drawn anew for each map.
+/// Maps key hashes to offsets. Keys are not stored, so two keys with the same 128-bit keyed SipHash
+/// would be treated as one. Among 10⁹ keys the probability is 10⁻²¹. Collisions cannot be crafted,
+/// because each map draws a new hash key.
 pub struct OffsetMap {
     entries: Vec<Entry>,
     used: usize,
@@ -22,7 +23,7 @@ pub struct OffsetMap {
 }
 
 impl OffsetMap {
-    /// A map of at most `bytes`, and no larger than `keys` need; at least one key fits.
+    /// Creates a map of at most `bytes`, and no larger than `keys` requires. At least one key fits.
     pub fn new(bytes: usize, keys: u64) -> OffsetMap {
         let wanted = usize::try_from(keys).unwrap_or(usize::MAX);
         let wanted = (wanted.saturating_add(1) as f64 / LOAD_FACTOR) as usize;
@@ -35,8 +36,8 @@ impl OffsetMap {
         }
     }
 
-    /// Notes that `key` was written at `offset`, later than all noted before. False when the map is
-    /// full and does not know the key.
+    /// Records that `key` was written at `offset`, which must exceed all earlier offsets. Returns
+    /// false if the key is new and the map is full.
     pub fn put(&mut self, key: &[u8], offset: Offset) -> bool {
         let (at, hash) = self.find(key);
         let entry = &mut self.entries[at];
@@ -50,7 +51,7 @@ impl OffsetMap {
         true
     }
 
-    /// The last offset noted for `key`.
+    /// The last offset recorded for `key`.
     pub fn get(&self, key: &[u8]) -> Option<Offset> {
         if self.used == 0 {
             return None;
@@ -61,7 +62,7 @@ impl OffsetMap {
             .map(|offset| offset as Offset)
     }
 
-    /// Where `key` is or would be; one entry is always free.
+    /// Finds the slot of `key`, or the free slot for it. One slot is always free.
     fn find(&self, key: &[u8]) -> (usize, [u64; 2]) {
         let hash = [self.hashers[0].hash_one(key), self.hashers[1].hash_one(key)];
         let mut at = (hash[0] % self.entries.len() as u64) as usize;

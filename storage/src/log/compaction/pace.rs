@@ -1,24 +1,24 @@
-//! How fast compaction may use the disk, and when it has to give up.
+//! Limits the disk throughput of compaction.
 
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// Longest sleep between two looks whether to stop.
+/// Longest sleep between two cancellation checks.
 const SLEEP_MAX: Duration = Duration::from_millis(100);
-/// Time the budget may be saved up for.
+/// Maximum time for which unused budget accumulates.
 const BURST: Duration = Duration::from_millis(200);
 
-/// A budget of disk bytes a second, shared by all cleaner threads.
+/// A budget of disk bytes per second, shared by all cleaner threads.
 pub struct Pace {
-    /// 0: no limit.
+    /// 0 means unlimited.
     bytes_per_second: AtomicU64,
-    /// Bytes spent so far are paid for at this time.
+    /// The time at which the budget covers the bytes spent so far.
     paid_until: Mutex<Instant>,
 }
 
 impl Pace {
-    /// 0 bytes: no limit.
+    /// A limit of 0 means unlimited.
     pub fn new(bytes_per_second: u64) -> Pace {
         Pace {
             bytes_per_second: AtomicU64::new(bytes_per_second),
@@ -31,7 +31,8 @@ impl Pace {
             .store(bytes_per_second, Ordering::Relaxed);
     }
 
-    /// Takes `bytes` from the budget and sleeps until they are paid for, or `go_on` says no.
+    /// Charges `bytes` to the budget and sleeps until it covers them or `should_continue` returns
+    /// false.
     pub fn spend(&self, bytes: usize, go_on: &dyn Fn() -> bool) {
         let limit = self.bytes_per_second.load(Ordering::Relaxed);
         if limit == 0 {
@@ -70,7 +71,7 @@ mod tests {
         pace.spend(1 << 40, &|| false);
         assert!(
             began.elapsed() < Duration::from_secs(60),
-            "it does not wait once told to stop"
+            "a cancelled call must not wait"
         );
         pace.set_limit(0);
         pace.spend(1 << 40, &|| true);

@@ -1,5 +1,5 @@
-//! Reads the batches of a segment one after the other, past the page cache's mappings: compaction
-//! must not push out what consumers read.
+//! Reads the batches of a segment sequentially. Bypasses the memory mappings, so that compaction
+//! does not evict the data that consumers read.
 
 use crate::batch::{BatchHeader, HEADER_BYTES, batch_crc};
 use crate::blocks::SharedFile;
@@ -11,11 +11,11 @@ use std::sync::Arc;
 
 const READ_BYTES: usize = 1 << 20;
 
-/// Checks each batch's checksum and that offsets go up.
+/// Verifies each batch's checksum and that offsets increase.
 pub struct BatchReader<'a> {
     segment: &'a Segment,
     file: Arc<SharedFile>,
-    /// Where in the file `buffer[at..]` begins, and where the segment ends.
+    /// File position of `buffer[at..]`; `end` is the end of the segment.
     position: u64,
     end: u64,
     buffer: Vec<u8>,
@@ -36,10 +36,11 @@ impl<'a> BatchReader<'a> {
         })
     }
 
-    /// The next batch: its header and all its bytes.
+    /// Returns the header and the bytes of the next batch.
     ///
     /// # Errors
-    /// [`StorageError::Corrupt`] for a damaged batch; [`BatchReader::next_offset`] tells where.
+    /// Returns [`StorageError::Corrupt`] for a corrupt batch. [`BatchReader::next_offset`] gives
+    /// its offset.
     pub fn next_batch(&mut self) -> Result<Option<(BatchHeader, &[u8])>, StorageError> {
         if self.position >= self.end {
             return Ok(None);
@@ -53,7 +54,7 @@ impl<'a> BatchReader<'a> {
         if batch_crc(batch) != header.crc || header.base_offset < self.next_offset {
             return Err(self
                 .segment
-                .damaged(self.position, "its checksum or offset is wrong"));
+                .damaged(self.position, "invalid checksum or offset"));
         }
         self.at += size;
         self.position += size as u64;
@@ -66,7 +67,7 @@ impl<'a> BatchReader<'a> {
         self.next_offset
     }
 
-    /// Makes `bytes` from the present position on available.
+    /// Buffers at least `bytes` from the current position.
     fn fill(&mut self, bytes: usize) -> Result<(), StorageError> {
         let have = self.buffer.len() - self.at;
         if have >= bytes {
@@ -74,7 +75,7 @@ impl<'a> BatchReader<'a> {
         }
         let left = self.end - self.position;
         if bytes as u64 > left {
-            return Err(self.segment.damaged(self.position, "it is cut"));
+            return Err(self.segment.damaged(self.position, "truncated batch"));
         }
         self.buffer.drain(..self.at);
         self.at = 0;

@@ -1,4 +1,4 @@
-//! Writes a group of segments anew, as one.
+//! Rewrites a group of segments into one.
 
 use super::crash_point;
 use super::filter::{Filter, Left};
@@ -23,11 +23,11 @@ use std::time::{Duration, UNIX_EPOCH};
 pub const CLEANED: &str = "cleaned";
 /// Suffix of a segment being written from another replica's batches.
 pub const SPLICED: &str = "spliced";
-/// Suffix of the index of aborted transactions that goes with a segment about to be put in place.
+/// Suffix of the aborted transaction index of a segment that is about to be swapped in.
 pub const TXN_SWAP: &str = "txnswap";
 const WRITE_BYTES: usize = 1 << 20;
 
-/// A segment that is to take the place of others; its file is removed unless that happens.
+/// A segment that will replace others. Its file is removed if the swap does not happen.
 pub struct CleanedSegment {
     segment: Segment,
     path: PathBuf,
@@ -36,7 +36,7 @@ pub struct CleanedSegment {
     bytes: u64,
     /// Offset after the last batch.
     pub next_offset: Offset,
-    /// Offsets of the markers among the batches.
+    /// Offsets of the transaction markers written so far.
     markers: HashSet<Offset>,
     index_interval: u32,
 }
@@ -62,7 +62,7 @@ impl CleanedSegment {
         })
     }
 
-    /// Adds a whole batch.
+    /// Appends a complete batch.
     pub fn write(&mut self, header: &BatchHeader, batch: &[u8]) -> Result<(), StorageError> {
         self.file
             .write_all(batch)
@@ -90,9 +90,9 @@ impl CleanedSegment {
         &self.path
     }
 
-    /// Makes the file durable under its temporary name. The segment takes the place of `old` ones:
-    /// it has their aborted transactions as far as the markers are left, and is as old as they
-    /// are, which retention goes by where records have no timestamps.
+    /// Makes the file durable under its temporary name. The segment inherits from the `old`
+    /// segments the aborted transactions whose markers remain, and their modification time, which
+    /// retention uses for records without timestamps.
     pub fn finish(mut self, end: Offset, old: &[Closed]) -> Result<Segment, StorageError> {
         let written_ms = old.iter().map(|(s, _)| s.written_ms()).max().unwrap_or(0);
         let finish = |file: &mut BufWriter<File>| -> std::io::Result<()> {
@@ -125,8 +125,8 @@ impl CleanedSegment {
 }
 
 impl PartitionLog {
-    /// Compacts the first of `segments` and as many more as then fit into one segment together; how
-    /// many, or `None` when it was given up.
+    /// Compacts the first of `segments` and as many following ones as fit into one segment. Returns
+    /// their number, or `None` if compaction was aborted.
     pub(super) fn compact_group(
         &self,
         config: &LogConfig,
@@ -175,18 +175,19 @@ impl PartitionLog {
     }
 }
 
-/// Neighbouring segments that become one.
+/// Adjacent segments that are merged into one.
 struct Group<'a> {
-    /// From the first of the group on; those it does not take are the next groups'.
+    /// Candidates, starting with the group's first segment. Those not taken are left for later
+    /// groups.
     segments: &'a [Closed],
     taken: usize,
-    /// Something is not as it was.
+    /// Whether any batch was changed or dropped.
     changed: bool,
     bytes_max: u64,
 }
 
 impl Group<'_> {
-    /// Filters segments into `cleaned` until no further one is sure to fit; false when given up.
+    /// Filters segments into `cleaned` until the next one might not fit. Returns false if aborted.
     fn filter(
         &mut self,
         cleaned: &mut CleanedSegment,
@@ -204,7 +205,7 @@ impl Group<'_> {
                     Ok(None) => break,
                     Err(error) => {
                         report.damaged_at = Some(at);
-                        tracing::warn!("compaction stops: {error}");
+                        tracing::warn!("compaction stopped: {error}");
                         return Ok(false);
                     }
                 };
@@ -240,7 +241,7 @@ impl Group<'_> {
         Ok(true)
     }
 
-    /// Whether the segment after the present one finds room behind `bytes`, whatever is left of it.
+    /// Whether the next segment fits after `bytes` even if all of it is retained.
     fn next_fits(&self, bytes: u64) -> bool {
         let base = self.segments[0].0.base_offset;
         self.segments

@@ -1,6 +1,6 @@
-//! Writes a closed segment anew with some of its batches replaced by another replica's. Both hold
-//! the same records for the same offsets, but either may have compacted away what the other still
-//! has, so that nothing can be replaced in place.
+//! Rewrites a closed segment, replacing some batches with those of another replica. Both replicas
+//! hold the same records at the same offsets, but they compact independently, so batches cannot be
+//! replaced in place.
 
 use super::Closed;
 use super::rewrite::{CleanedSegment, SPLICED};
@@ -13,19 +13,19 @@ use crate::log::{PartitionLog, Stretch};
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 
-/// Bytes copied at once.
+/// Size of the copy buffer.
 const COPY_BYTES: u64 = 4 << 20;
 
-/// Batches another replica has, and what it says of them.
+/// Batches fetched from another replica, with their metadata.
 #[derive(Debug, Clone, Copy)]
 pub struct ForeignBatches<'a> {
-    /// All it has in the stretch or segment that they replace; there may be more of them.
+    /// All batches that the replica holds for the replaced range or segment, and possibly more.
     pub bytes: &'a [u8],
-    /// The other log's [`PartitionLog::gone_below`].
+    /// The source log's [`PartitionLog::gone_below`].
     pub gone_below: Offset,
 }
 
-/// A segment that another replica's batches are written to.
+/// A segment that is being rebuilt from another replica's batches.
 pub struct Refresh {
     new: CleanedSegment,
     old: Closed,
@@ -33,10 +33,10 @@ pub struct Refresh {
 }
 
 impl Refresh {
-    /// Adds batches, in order; those that do not belong to the segment are left out.
+    /// Appends batches in order, skipping those outside the segment.
     ///
     /// # Errors
-    /// [`StorageError::Corrupt`] when they are damaged; I/O errors.
+    /// Returns [`StorageError::Corrupt`] if the batches are corrupt, or an I/O error.
     pub fn add(&mut self, batches: &[u8]) -> Result<(), StorageError> {
         let (segment, end) = &self.old;
         add_foreign(segment, *end, batches, &mut self.new, &mut self.epoch)
@@ -44,7 +44,8 @@ impl Refresh {
 }
 
 impl PartitionLog {
-    /// Ends the segment being written if it holds `offset`: only closed ones can be written anew.
+    /// Rolls the active segment if it holds `offset`, because only closed segments can be
+    /// rewritten.
     pub fn close_segment_of(&self, offset: Offset) {
         let Ok(_there) = self.presence.hold() else {
             return;
@@ -56,7 +57,7 @@ impl PartitionLog {
         }
     }
 
-    /// Closed segments that end at or below `closed_before`: where they begin and end.
+    /// The offset ranges of the closed segments that end at or below `closed_before`.
     pub fn closed_segments(&self, closed_before: Offset) -> Vec<Range<Offset>> {
         let segments = self.segments.read();
         let pairs = segments.windows(2);
@@ -66,12 +67,12 @@ impl PartitionLog {
             .collect()
     }
 
-    /// Replaces the damaged `stretch` of a segment that ends at or below `closed_before` (see
+    /// Replaces the `corrupt` range of a segment that ends at or below `closed_before` (see
     /// [`PartitionLog::active_base_offset`]).
     ///
     /// # Errors
-    /// [`StorageError::Corrupt`] when the batches are damaged themselves, or may lack what deletes
-    /// records that this log has; I/O errors.
+    /// Returns [`StorageError::Corrupt`] if the replacement batches are corrupt or may lack
+    /// tombstones for records in this log, or an I/O error.
     pub fn splice(
         &self,
         stretch: &Stretch,
@@ -88,11 +89,11 @@ impl PartitionLog {
         self.rewrite(stretch.segment_base, closed_before, kept, foreign)
     }
 
-    /// Begins to write the closed segment that begins at `base` anew from another replica's
-    /// batches; `None` when it is gone.
+    /// Starts rebuilding the closed segment with base offset `base` from another replica's batches.
+    /// Returns `None` if the segment no longer exists.
     ///
     /// # Errors
-    /// I/O errors.
+    /// Returns an I/O error.
     pub fn refresh(
         &self,
         base: Offset,
@@ -109,10 +110,11 @@ impl PartitionLog {
         }))
     }
 
-    /// Puts a segment that has been refreshed in its place.
+    /// Swaps in a refreshed segment.
     ///
     /// # Errors
-    /// I/O errors; [`StorageError::Corrupt`] when it has been replaced meanwhile: once more, then.
+    /// Returns an I/O error, or [`StorageError::Corrupt`] if the segment was replaced in the
+    /// meantime and the refresh must be repeated.
     pub fn finish_refresh(&self, mut refresh: Refresh) -> Result<(), StorageError> {
         let (segment, end) = refresh.old.clone();
         let path = refresh.new.path().to_owned();
@@ -126,12 +128,12 @@ impl PartitionLog {
         done.and_then(|_| {
             Err(StorageError::corrupt(
                 &path,
-                "its segment has changed meanwhile",
+                "the segment changed during the refresh",
             ))
         })
     }
 
-    /// Notes that tombstones and markers below `gone_below` may be missing here.
+    /// Records that tombstones and markers below `gone_below` may be missing from this log.
     pub(in crate::log) fn note_gone(&self, gone_below: Offset) -> Result<(), StorageError> {
         self.note_compaction(|state| state.gone_below = state.gone_below.max(gone_below))
     }
@@ -145,7 +147,7 @@ impl PartitionLog {
     ) -> Result<(), StorageError> {
         let _there = self.presence.hold()?;
         let Some((segment, end)) = self.closed_segment(base, closed_before) else {
-            // Gone meanwhile: nobody misses it.
+            // The segment was deleted in the meantime and needs no repair.
             return Ok(());
         };
         let replaced = replaced.start.min(segment.bytes())..replaced.end.min(segment.bytes());
@@ -188,8 +190,8 @@ fn write(
     fill_up(new, end, epoch)
 }
 
-/// Writes those of another replica's batches that lie between what is written and `until`. Its
-/// batches that only stand for offsets may cross these bounds.
+/// Writes the other replica's batches that lie between the written end and `until`. Its filler
+/// batches may cross these bounds.
 fn add_foreign(
     segment: &Segment,
     until: Offset,
@@ -203,7 +205,7 @@ fn add_foreign(
         let size = header.size_in_bytes();
         if size > rest.len() || batch_crc(&rest[..size]) != header.crc {
             let reason = format!(
-                "the copy for offset {} is damaged itself",
+                "the replacement batch for offset {} is corrupt",
                 header.base_offset
             );
             return Err(StorageError::corrupt(segment.path(), reason));
@@ -218,7 +220,7 @@ fn add_foreign(
     Ok(())
 }
 
-/// Lets the segment end at `end`, whatever it ended with before.
+/// Pads the segment with a filler batch so that it ends at `end`.
 fn fill_up(new: &mut CleanedSegment, end: Offset, epoch: LeaderEpoch) -> Result<(), StorageError> {
     if new.next_offset < end {
         let filler = rebuild::filler(new.next_offset, end - 1, epoch);
@@ -227,7 +229,7 @@ fn fill_up(new: &mut CleanedSegment, end: Offset, epoch: LeaderEpoch) -> Result<
     Ok(())
 }
 
-/// Copies whole batches of the segment itself.
+/// Copies complete batches from the local segment.
 fn copy_own(
     segment: &Segment,
     range: Range<u64>,
@@ -244,7 +246,7 @@ fn copy_own(
         read(&mut bytes)?;
         let mut whole = whole_batches(segment, at, &bytes, new)?;
         if whole == 0 {
-            // A batch larger than the buffer.
+            // The batch is larger than the buffer.
             bytes.resize(
                 batch_bytes(segment, at, &bytes)?.min((range.end - at) as usize),
                 0,
@@ -253,7 +255,7 @@ fn copy_own(
             whole = whole_batches(segment, at, &bytes, new)?;
         }
         if whole == 0 {
-            return Err(segment.damaged(at, "it is cut"));
+            return Err(segment.damaged(at, "truncated batch"));
         }
         at += whole as u64;
     }
@@ -266,7 +268,7 @@ fn batch_bytes(segment: &Segment, at: u64, bytes: &[u8]) -> Result<usize, Storag
         .map_err(|e| segment.damaged(at, &e.to_string()))
 }
 
-/// Writes the whole batches at the beginning of `bytes`; how many bytes they are.
+/// Writes the complete batches at the start of `bytes` and returns their total size.
 fn whole_batches(
     segment: &Segment,
     at: u64,
@@ -281,7 +283,7 @@ fn whole_batches(
         let Some(batch) = rest.get(..size) else { break };
         let header = BatchHeader::parse(batch)?;
         if batch_crc(batch) != header.crc || header.base_offset < new.next_offset {
-            return Err(segment.damaged(position, "its checksum or offset is wrong"));
+            return Err(segment.damaged(position, "invalid checksum or offset"));
         }
         new.write(&header, batch)?;
         done += size;
