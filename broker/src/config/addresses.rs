@@ -1,4 +1,4 @@
-//! Where clients and other brokers are told that they reach this one.
+//! The addresses that this broker binds and advertises to clients and other brokers.
 
 use super::endpoint::{self, Endpoint, PLAINTEXT};
 use super::{Address, BrokerConfig, Source};
@@ -9,14 +9,14 @@ const LISTENERS: &str = "listeners";
 const ADVERTISED: &str = "advertised.listeners";
 const PROTOCOLS: &str = "listener.security.protocol.map";
 
-/// What a listener speaks.
+/// The security protocol of a listener.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Protocol {
-    /// Kafka's name of it.
+    /// The protocol's name in Kafka.
     pub name: &'static str,
-    /// Encrypted.
+    /// Whether connections use TLS.
     pub has_tls: bool,
-    /// Clients say who they are, and prove it, before anything else.
+    /// Whether clients must authenticate with SASL before any other request.
     pub has_login: bool,
 }
 
@@ -35,34 +35,33 @@ const fn protocol(name: &'static str, has_tls: bool, has_login: bool) -> Protoco
     }
 }
 
-/// A setting, and what is wrong with it.
+/// The name of an invalid setting, and the reason.
 type Wrong = (&'static str, String);
 
-/// A way in for clients.
+/// A listener for client connections.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClientListener {
-    /// In capitals.
+    /// The listener name, in upper case.
     pub name: String,
     pub protocol: Protocol,
-    /// Where this broker listens.
+    /// The bind address.
     pub address: Address,
-    /// What clients that come in there are told to connect to. Port 0 stands for the one that the
-    /// listener has got.
+    /// The address advertised to clients of this listener. Port 0 stands for the port that the
+    /// listener was bound to.
     pub advertised: Address,
 }
 
 impl BrokerConfig {
-    /// The first brokers of the cluster, as the others reach them.
+    /// The peer addresses of the cluster's seed brokers.
     pub fn seeds(&self) -> Vec<PeerAddress> {
         parse_seeds(&self.fixed.seed_brokers).unwrap_or_default()
     }
 
-    /// Where clients come in, in the order of the settings. Where nobody says what clients are told
-    /// and the broker listens at every address of its machine, it is the host that the other
-    /// brokers use.
+    /// The client listeners, in configured order. If no address is advertised and a listener binds
+    /// all interfaces, it advertises the host that other brokers use.
     ///
     /// # Errors
-    /// The setting that makes no sense beside the others.
+    /// Returns the setting that conflicts with the others, and the reason.
     pub fn client_listeners(&self) -> Result<Vec<ClientListener>, (&'static str, String)> {
         let listeners = endpoint::listeners(&self.fixed.listeners).map_err(|e| (LISTENERS, e))?;
         check_distinct(&listeners).map_err(|reason| (LISTENERS, reason))?;
@@ -82,7 +81,8 @@ impl BrokerConfig {
                 return Err((
                     ADVERTISED,
                     format!(
-                        "clients of {} have to be told which address of this machine to use: add {}",
+                        "listener {} binds all interfaces and needs an advertised address: add \
+                         {}",
                         listener.listener,
                         with_host(listener)
                     ),
@@ -91,7 +91,7 @@ impl BrokerConfig {
             let host = self.own_host().ok_or_else(|| {
                 let all: Vec<_> = listeners.iter().map(with_host).collect();
                 let reason = format!(
-                    "clients and other brokers have to be told which address of this machine to use: \
+                    "cannot determine which address to advertise to clients and other brokers: \
                      set {ADVERTISED} to {}",
                     endpoint::shown(&all)
                 );
@@ -111,7 +111,8 @@ impl BrokerConfig {
         listeners.iter().zip(protocols).map(with_told).collect()
     }
 
-    /// What the other brokers call this machine; none when this broker joins them and does not say.
+    /// The host by which other brokers reach this machine, or `None` if this broker joins a cluster
+    /// without configuring one.
     fn own_host(&self) -> Option<String> {
         let seeds = self.seeds();
         let own = seeds.iter().find(|seed| seed.broker == self.broker_id());
@@ -122,14 +123,15 @@ impl BrokerConfig {
         known.map(|address| address.host).or_else(alone)
     }
 
-    /// Whether clients on other machines are let in, but told an address that leads them nowhere.
+    /// Whether the listener accepts remote clients but by default advertises a loopback address
+    /// that they cannot use.
     pub fn misleads_clients(&self, listener: &ClientListener) -> bool {
         listener.address.is_unspecified()
             && listener.advertised.is_loopback()
             && self.source(ADVERTISED) == &Source::Default
     }
 
-    /// What other brokers connect to.
+    /// The address that other brokers connect to.
     pub fn peer_address(&self) -> String {
         let seeds = self.seeds();
         if let Some(seed) = seeds.into_iter().find(|s| s.broker == self.broker_id()) {
@@ -153,13 +155,13 @@ impl BrokerConfig {
         self.fixed.peer_listener.parse().ok()
     }
 
-    /// Settings of Kafka's that say how brokers reach each other, where somebody has set them.
+    /// The Kafka settings for inter-broker communication that are explicitly set.
     pub fn of_kafkas_brokers(&self) -> impl Iterator<Item = &'static str> {
         let is_set = |name: &&str| self.source(name) != &Source::Default;
         ["inter.broker.listener.name"].into_iter().filter(is_set)
     }
 
-    /// What each listener speaks, in their order.
+    /// The security protocol of each listener, in order.
     fn protocols(&self, listeners: &[Endpoint]) -> Result<Vec<Protocol>, Wrong> {
         let protocols = parse_protocols(&self.fixed.listener_security_protocol_map)
             .map_err(|e| (PROTOCOLS, e))?;
@@ -175,14 +177,19 @@ impl BrokerConfig {
             all.collect::<Vec<_>>().join(",")
         };
         let protocol = |Endpoint { listener, .. }: &Endpoint| {
-            let missing = || format!("it lacks {listener} of {LISTENERS}: write {}", remedy());
+            let missing = || {
+                format!(
+                    "no entry for {listener} from {LISTENERS}: write {}",
+                    remedy()
+                )
+            };
             find(listener).ok_or_else(|| (PROTOCOLS, missing()))
         };
         listeners.iter().map(protocol).collect()
     }
 }
 
-/// A listener with the host left to be filled in.
+/// The listener with a `HOST` placeholder, for error messages.
 fn with_host(listener: &Endpoint) -> Endpoint {
     Endpoint {
         listener: listener.listener.clone(),
@@ -198,8 +205,8 @@ fn check_distinct(listeners: &[Endpoint]) -> Result<(), String> {
         for other in &listeners[..index] {
             if one.listener == other.listener {
                 return Err(format!(
-                    "{} and {} are both named {}: give each listener a name of its own, as in \
-                     INTERNAL://{}, and all names to {PROTOCOLS}",
+                    "{} and {} are both named {}: give each listener a unique name, as in \
+                     INTERNAL://{}, and add all names to {PROTOCOLS}",
                     other.address, one.address, one.listener, one.address
                 ));
             }
@@ -208,7 +215,7 @@ fn check_distinct(listeners: &[Endpoint]) -> Result<(), String> {
             let is_same = port == other.address.port && is_ipv6(one) == is_ipv6(other);
             if port != 0 && is_same {
                 return Err(format!(
-                    "{} and {} both have port {port}: give each listener a port of its own",
+                    "{} and {} both have port {port}: give each listener a unique port",
                     other.listener, one.listener
                 ));
             }
@@ -226,7 +233,7 @@ fn check_advertised(advertised: &[Endpoint], listeners: &[Endpoint]) -> Result<(
     for (index, Endpoint { listener, address }) in advertised.iter().enumerate() {
         if advertised[..index].iter().any(|a| a.listener == *listener) {
             return Err(format!(
-                "{listener} is named twice: its clients are told one address"
+                "{listener} is listed twice: a listener advertises only one address"
             ));
         }
         if !names.clone().any(|name| name == listener) {
@@ -241,7 +248,7 @@ fn check_advertised(advertised: &[Endpoint], listeners: &[Endpoint]) -> Result<(
     Ok(())
 }
 
-/// Pairs of a listener's name, in capitals, and its protocol.
+/// Parses pairs of listener name (in upper case) and security protocol.
 fn parse_protocols(text: &str) -> Result<Vec<(String, Protocol)>, String> {
     let mut all: Vec<(String, Protocol)> = Vec::new();
     for part in text.split(',').map(str::trim).filter(|p| !p.is_empty()) {
@@ -253,21 +260,21 @@ fn parse_protocols(text: &str) -> Result<Vec<(String, Protocol)>, String> {
         let Some(protocol) = known else {
             let names = KNOWN_PROTOCOLS.map(|known| known.name).join(", ");
             return Err(format!(
-                "\"{part}\" has no protocol that is known, which are {names}"
+                "\"{part}\" has an unknown security protocol; valid protocols are {names}"
             ));
         };
         if all.iter().any(|(known, _)| *known == name) {
-            return Err(format!("{name} is named twice"));
+            return Err(format!("{name} is listed twice"));
         }
         all.push((name, *protocol));
     }
     Ok(all)
 }
 
-/// Checks the addresses, each of which is one, beside each other.
+/// Checks that the addresses, each valid in itself, are consistent with each other.
 ///
 /// # Errors
-/// The setting and what is wrong with it.
+/// Returns the invalid setting and the reason.
 pub fn check(config: &BrokerConfig) -> Result<(), Wrong> {
     let seeds = parse_seeds(&config.fixed.seed_brokers).map_err(|reason| (SEEDS, reason))?;
     let listeners = config.client_listeners()?;
@@ -284,7 +291,7 @@ pub fn check(config: &BrokerConfig) -> Result<(), Wrong> {
         let clients = own.to_string();
         let right = Address { port: peer, ..own };
         let reason = format!(
-            "{clients} is where clients connect to broker {}: write {right}, the port of its \
+            "{clients} is the client address of broker {}: write {right}, the port of its \
              peer.listener",
             config.broker_id()
         );
@@ -297,14 +304,14 @@ fn parse_seeds(text: &str) -> Result<Vec<PeerAddress>, String> {
     let mut seeds: Vec<PeerAddress> = Vec::new();
     for part in text.split(',').map(str::trim).filter(|p| !p.is_empty()) {
         let wrong = |reason: &str| format!("\"{part}\" is not ID@HOST:PORT: {reason}");
-        let (id, address) = part.split_once('@').ok_or_else(|| wrong("there is no @"))?;
+        let (id, address) = part.split_once('@').ok_or_else(|| wrong("missing @"))?;
         let id = id.parse().ok().filter(|id| *id >= 0);
-        let broker = BrokerId(id.ok_or_else(|| wrong("the id is a number from 0 on"))?);
+        let broker = BrokerId(id.ok_or_else(|| wrong("the id must be a non-negative number"))?);
         let address: Address = address
             .parse()
             .map_err(|e: tidelog_address::AddressError| wrong(&e.to_string()))?;
         if seeds.iter().any(|s| s.broker == broker) {
-            return Err(format!("broker {broker} is named twice"));
+            return Err(format!("broker {broker} is listed twice"));
         }
         seeds.push(PeerAddress {
             broker,
@@ -326,7 +333,7 @@ mod tests {
     #[test]
     fn clients_and_brokers_are_told_where_to_connect() {
         const SEEDS: &str = "seed.brokers=1@10.0.0.1:9192,2@[fd00::2]:9192";
-        // (settings, what clients are told, and other brokers)
+        // (settings, address advertised to clients, address for other brokers)
         let cases: [(&[&str], &str, &str); 9] = [
             (&[], "127.0.0.1:9092", "127.0.0.1:9192"),
             (
@@ -362,7 +369,7 @@ mod tests {
                 "[fd00::2]:9092",
                 "[fd00::2]:9192",
             ),
-            // One that joins.
+            // A broker that joins the cluster.
             (
                 &[
                     "listeners=:9092",
@@ -424,7 +431,7 @@ mod tests {
             ),
             (
                 &["seed.brokers=1@h:1,1@h:2"],
-                ["seed.brokers = ", "named twice"],
+                ["seed.brokers = ", "listed twice"],
             ),
             (
                 &["seed.brokers=1@h,2@h:2"],
@@ -444,7 +451,7 @@ mod tests {
             ),
         ];
         for (set, parts) in cases {
-            let refused = load(set).expect_err("refused");
+            let refused = load(set).expect_err("rejected");
             assert!(parts.iter().all(|part| refused.contains(part)), "{refused}");
         }
         let joins = [
@@ -453,7 +460,7 @@ mod tests {
             "listeners=:9092",
             "peer.listener=:9192",
         ];
-        let refused = load(&joins).expect_err("refused");
+        let refused = load(&joins).expect_err("rejected");
         assert!(
             refused.contains("set advertised.listeners to HOST:9092"),
             "{refused}"
@@ -501,7 +508,10 @@ mod tests {
         let cases: [(&[&str], [&str; 2]); 14] = [
             (
                 &["listeners=IN://:9092,in://:9093", MAP],
-                ["listeners = ", "both named IN: give each listener a name"],
+                [
+                    "listeners = ",
+                    "both named IN: give each listener a unique name",
+                ],
             ),
             (
                 &["listeners=:9092,:9093"],
@@ -515,24 +525,27 @@ mod tests {
                 &[BOTH],
                 [
                     "listener.security.protocol.map = ",
-                    "lacks IN of listeners: write IN:PLAINTEXT,OUT:PLAINTEXT",
+                    "no entry for IN from listeners: write IN:PLAINTEXT,OUT:PLAINTEXT",
                 ],
             ),
             (
                 &[MAP],
                 [
                     "listener.security.protocol.map = ",
-                    "lacks PLAINTEXT of listeners: write PLAINTEXT:PLAINTEXT",
+                    "no entry for PLAINTEXT from listeners: write PLAINTEXT:PLAINTEXT",
                 ],
             ),
             (
                 &[BOTH, "listener.security.protocol.map=OUT:SASL_SSL"],
-                ["lacks IN of listeners", "write IN:PLAINTEXT,OUT:SASL_SSL"],
+                [
+                    "no entry for IN from listeners",
+                    "write IN:PLAINTEXT,OUT:SASL_SSL",
+                ],
             ),
             (
                 &["listener.security.protocol.map=PLAINTEXT:TLS"],
                 [
-                    "\"PLAINTEXT:TLS\" has no protocol that is known",
+                    "\"PLAINTEXT:TLS\" has an unknown security protocol",
                     "SASL_SSL",
                 ],
             ),
@@ -542,7 +555,7 @@ mod tests {
             ),
             (
                 &["listener.security.protocol.map=a:SSL,A:SSL"],
-                ["listener.security.protocol.map = ", "A is named twice"],
+                ["listener.security.protocol.map = ", "A is listed twice"],
             ),
             (
                 &[BOTH, MAP, "advertised.listeners=OTHER://h:9092"],
@@ -553,11 +566,14 @@ mod tests {
             ),
             (
                 &[BOTH, MAP, "advertised.listeners=IN://h:1,IN://h:2"],
-                ["advertised.listeners = ", "IN is named twice"],
+                ["advertised.listeners = ", "IN is listed twice"],
             ),
             (
                 &[BOTH, MAP, "advertised.listeners=IN://h:9092"],
-                ["advertised.listeners = ", "clients of OUT have to be told"],
+                [
+                    "advertised.listeners = ",
+                    "listener OUT binds all interfaces",
+                ],
             ),
             (
                 &[
@@ -578,7 +594,7 @@ mod tests {
             ),
         ];
         for (set, parts) in cases {
-            let refused = load(set).expect_err("refused");
+            let refused = load(set).expect_err("rejected");
             assert!(parts.iter().all(|part| refused.contains(part)), "{refused}");
         }
     }

@@ -1,5 +1,5 @@
-//! Whose tokens are good at a listener, by Kafka's `sasl.oauthbearer.…` settings: its own, or the
-//! broker's.
+//! OAuth token validation for a listener, from Kafka's `sasl.oauthbearer.…` settings. Per-listener
+//! values override the broker's.
 
 use super::per_listener::Effective;
 use super::table::broker_name;
@@ -18,22 +18,22 @@ const RETRY: &str = broker_name("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms
 const KEYS: &str = broker_name("sasl.oauthbearer.jwks.endpoint.url");
 const SUBJECT: &str = broker_name("sasl.oauthbearer.sub.claim.name");
 
-/// Settings of one listener.
+/// The OAuth settings of one listener.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BearerSettings {
     pub keys: KeySettings,
     pub claims: ClaimSettings,
 }
 
-/// Where the keys of those who sign tokens come from.
+/// Where and how often the token signing keys (JWKS) are loaded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeySettings {
-    /// The setting that says so, to name it in errors.
+    /// The name of the setting that has the location, for error messages.
     pub setting: String,
     pub place: KeyPlace,
-    /// How often they are read anew.
+    /// How often the keys are reloaded.
     pub refresh: Duration,
-    /// The first pause after a failure, and the longest.
+    /// The initial and the maximum backoff after a failure.
     pub retry: (Duration, Duration),
 }
 
@@ -43,23 +43,23 @@ pub enum KeyPlace {
     Server { url: String, trusted: Authorities },
 }
 
-/// What a token has to say.
+/// The claims that a token must have.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ClaimSettings {
-    /// Has the user's name.
+    /// The claim that holds the user name.
     pub subject: String,
-    /// One of them, or where there are none: nobody.
+    /// The token must name one of these audiences; if the list is empty, it must name none.
     pub audiences: Vec<String>,
-    /// `None`: anybody.
+    /// The expected issuer; `None` accepts any.
     pub issuer: Option<String>,
     pub clock_skew_ms: i64,
 }
 
 impl BrokerConfig {
-    /// Whose tokens are good at a listener; `None` where nothing says so.
+    /// The OAuth settings of a listener, or `None` if no JWKS endpoint is configured.
     ///
     /// # Errors
-    /// The first setting that makes no sense. Keys are not looked at.
+    /// Fails on the first invalid setting. The keys are not loaded.
     pub fn bearers_of(&self, listener: &str) -> Result<Option<BearerSettings>, ConfigError> {
         let of = |setting| self.of_listener(listener, setting);
         let keys = of(KEYS);
@@ -73,7 +73,7 @@ impl BrokerConfig {
         let place = place(keys.value, authorities).map_err(|reason| self.wrong(&keys, reason))?;
         let subject = of(SUBJECT);
         if subject.value.trim().is_empty() {
-            return Err(self.wrong(&subject, "name a claim: sub is the usual one".to_owned()));
+            return Err(self.wrong(&subject, "must name a claim, usually sub".to_owned()));
         }
         let audiences = of(AUDIENCE).value.split(',').map(str::trim);
         let audiences = audiences.filter(|audience| !audience.is_empty());
@@ -95,13 +95,13 @@ impl BrokerConfig {
         }))
     }
 
-    /// Says that the keys cannot be used.
+    /// The error for signing keys that cannot be used.
     pub fn unusable_keys(&self, listener: &str, reason: String) -> ConfigError {
         self.wrong(&self.of_listener(listener, KEYS), reason)
     }
 }
 
-/// Its kind has seen to it that it is one.
+/// The value is a number because it was validated against the setting's kind.
 fn number(setting: &Effective<'_>) -> u64 {
     setting.value.parse().unwrap_or_default()
 }
@@ -112,7 +112,7 @@ fn place(url: &str, trusted: Authorities) -> Result<KeyPlace, String> {
         let path = path.strip_prefix("//").unwrap_or(path);
         return match path.strip_prefix('/') {
             Some(_) => Ok(KeyPlace::File(path.into())),
-            None => Err("write a file as file:///PATH, from the root on".to_owned()),
+            None => Err("a file URL must have an absolute path: file:///PATH".to_owned()),
         };
     }
     tidelog_fetch::check(url).map_err(|error| format!("{error}, or file:///PATH"))?;
@@ -174,12 +174,9 @@ mod tests {
                 &["sasl.oauthbearer.jwks.endpoint.url=/keys.json"],
                 "http://",
             ),
-            (
-                &[KEYS, "sasl.oauthbearer.sub.claim.name="],
-                "sub is the usual",
-            ),
+            (&[KEYS, "sasl.oauthbearer.sub.claim.name="], "usually sub"),
         ] {
-            let refused = load(set).expect_err("refused");
+            let refused = load(set).expect_err("rejected");
             assert!(refused.contains(expected), "{refused}");
         }
     }

@@ -1,4 +1,4 @@
-//! Finds settings by name, and checks values.
+//! Looks up settings by name and validates values.
 
 use super::Address;
 use super::connections::counts;
@@ -23,13 +23,14 @@ pub fn group_setting(name: &str) -> Option<&'static TopicSetting> {
     GROUP.iter().find(|s| s.name == name)
 }
 
-/// The setting `name` of a subscription to clients' metrics.
+/// The setting `name` of a client metrics subscription.
 pub fn client_metrics_setting(name: &str) -> Option<&'static TopicSetting> {
     CLIENT_METRICS.iter().find(|s| s.name == name)
 }
 
-/// `value` as it is kept. Like Kafka's, settings take blanks around a value and booleans in any
-/// case, which is how Python and Ansible print them. Addresses lose what Kafka writes before them.
+/// Normalizes `value` to its stored form. As in Kafka, surrounding whitespace is ignored and
+/// booleans are case-insensitive, since Python and Ansible print them capitalized. Addresses lose a
+/// redundant `PLAINTEXT://` prefix.
 pub fn kept(kind: Kind, value: &str) -> String {
     let addresses = match kind {
         Kind::Listener => Address::of_listener(value).ok().map(|a| a.to_string()),
@@ -56,14 +57,14 @@ pub fn kept(kind: Kind, value: &str) -> String {
     }
 }
 
-/// `value` as a person has written it, in a file or on a command line, as it is kept: sizes and
-/// durations become plain numbers. To Kafka's clients only those are values, so the handlers of its
-/// protocol use [`check`] and [`kept`] alone.
+/// Validates and normalizes a value from a file or a command line, converting sizes and durations
+/// to plain numbers. Kafka clients know only plain numbers, so the protocol handlers use just
+/// [`check`] and [`normalize`].
 ///
 /// # Errors
-/// Why the setting cannot have this value.
+/// Returns the reason why the value is invalid for the setting.
 pub fn written(setting: &Setting, value: &str) -> Result<String, String> {
-    // Kafka's own way to write a number may have a fraction or an exponent.
+    // Kafka's number syntax allows a fraction or an exponent.
     if check(setting.kind, value).is_ok() {
         return Ok(kept(setting.kind, value));
     }
@@ -74,7 +75,7 @@ pub fn written(setting: &Setting, value: &str) -> Result<String, String> {
     Ok(kept(setting.kind, value))
 }
 
-/// Why `value` is not one of `kind`, if it is not.
+/// Validates `value` against `kind`, and returns the reason if it is invalid.
 pub fn check(kind: Kind, value: &str) -> Result<(), String> {
     let value = kept(kind, value);
     let between = |min: i64, max: i64| match value.parse::<i64>() {
@@ -113,7 +114,7 @@ pub fn check(kind: Kind, value: &str) -> Result<(), String> {
             }
         }
         Kind::Counts if counts(&value).all(|count| count.is_some()) => Ok(()),
-        Kind::Counts => Err("must be a list of IP:COUNT; names are not looked up".to_owned()),
+        Kind::Counts => Err("must be a list of IP:COUNT; host names are not resolved".to_owned()),
         Kind::Listener => match Address::of_listener(&value) {
             Ok(_) => Ok(()),
             Err(error) => Err(error.to_string()),
@@ -148,7 +149,7 @@ pub fn check(kind: Kind, value: &str) -> Result<(), String> {
     }
 }
 
-/// The known name most like `name`, for error messages.
+/// The known name that is most similar to `name`, for error messages.
 pub fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     known
         .map(|k| (strsim::levenshtein(name, k), k))
@@ -262,7 +263,7 @@ mod tests {
         let retention = topic_setting("retention.ms").expect("a setting");
         assert!(
             check(retention.kind, "7d").is_err(),
-            "the protocol's values are Kafka's"
+            "the protocol accepts only Kafka's syntax"
         );
     }
 

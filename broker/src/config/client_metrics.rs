@@ -1,5 +1,5 @@
-//! What a subscription to the metrics of clients says (KIP-714), refused by Kafka's rules and in
-//! its words (`ClientMetricsConfigs`).
+//! Parses client metrics subscriptions (KIP-714), with Kafka's validation and error messages
+//! (`ClientMetricsConfigs`).
 
 use super::check::{client_metrics_setting, nearest};
 use super::table::client_metrics::{INTERVAL_MS, MATCH, METRICS};
@@ -9,7 +9,7 @@ use kafka_protocol::error::ResponseError;
 use regex::{Regex, RegexBuilder};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a client can be selected by.
+/// The client attributes that a subscription can match.
 const SELECTORS: [&str; 6] = [
     "client_id",
     "client_instance_id",
@@ -18,26 +18,26 @@ const SELECTORS: [&str; 6] = [
     "client_source_address",
     "client_source_port",
 ];
-/// Memory that one expression may take.
+/// Memory limit for one compiled regular expression.
 const REGEX_BYTES_MAX: usize = 1 << 20;
 const INTERVAL_MS_MIN: i32 = 100;
 const INTERVAL_MS_MAX: i32 = 3_600_000;
 
-/// Metrics that some clients are to send.
+/// The metrics that matching clients are asked to push.
 #[derive(Debug, Clone)]
 pub struct Subscription {
-    /// How the names begin; `*` for all.
+    /// Metric name prefixes; `*` for all metrics.
     pub metrics: Vec<String>,
     pub interval_ms: i32,
-    /// Expressions by selector.
+    /// Regular expressions by client attribute.
     selectors: BTreeMap<String, Regex>,
 }
 
 impl Subscription {
-    /// Reads the settings that are set.
+    /// Parses the explicitly set settings of a subscription.
     ///
     /// # Errors
-    /// The first that cannot be, with Kafka's code.
+    /// Fails on the first invalid setting, with Kafka's error code.
     pub fn parse(settings: &BTreeMap<String, String>) -> Result<Subscription, Refused> {
         let unknown = settings
             .keys()
@@ -59,7 +59,7 @@ impl Subscription {
         })
     }
 
-    /// Whether a client with these attributes is to send something.
+    /// Whether a client with these attributes matches the subscription.
     pub fn selects(&self, attribute: impl Fn(&str) -> String) -> bool {
         let mut selectors = self.selectors.iter();
         selectors.all(|(selector, regex)| regex.is_match(&attribute(selector)))
@@ -118,7 +118,7 @@ fn interval_ms(settings: &BTreeMap<String, String>) -> Result<i32, Refused> {
     Ok(interval_ms)
 }
 
-/// Reads `SELECTOR=EXPRESSION`; the expression is for the whole of what it selects by.
+/// Parses `SELECTOR=EXPRESSION`. The expression must match the whole attribute.
 fn selector(pair: &str) -> Result<(String, Regex), Refused> {
     let illegal = |reason: &str| {
         Refused::new(
@@ -129,19 +129,19 @@ fn selector(pair: &str) -> Result<(String, Regex), Refused> {
     let parts = pair.split_once('=').map(|(s, e)| (s.trim(), e.trim()));
     let Some((selector, expression)) = parts.filter(|(_, expression)| !expression.is_empty())
     else {
-        return Err(illegal("it has to be SELECTOR=EXPRESSION"));
+        return Err(illegal("expected SELECTOR=EXPRESSION"));
     };
     if !SELECTORS.contains(&selector) {
         let known = SELECTORS.join(", ");
-        return Err(illegal(&format!("the selector has to be one of {known}")));
+        return Err(illegal(&format!("the selector must be one of {known}")));
     }
     let build = |text: &str| RegexBuilder::new(text).size_limit(REGEX_BYTES_MAX).build();
-    // By itself first: `a)|(b` is no expression, but would become one.
+    // Compile it alone first: `a)|(b` is invalid, but would become valid once wrapped.
     let whole = build(expression).and_then(|_| build(&format!("^(?:{expression})$")));
     whole
         .map(|regex| (selector.to_owned(), regex))
         .map_err(|error| {
-            // The last line has the reason, those before show the place.
+            // The last line has the reason; the lines before it show the position.
             let text = error.to_string();
             let reason = text.lines().last().unwrap_or_default();
             illegal(reason.trim_start_matches("error: "))

@@ -1,12 +1,13 @@
-//! Settings of several brokers beside each other.
+//! Checks the configurations of several brokers against each other.
 
 use super::{Address, BrokerConfig};
 use std::collections::BTreeSet;
 use tidelog_replication::{BrokerId, PeerAddress};
 
-/// What keeps these brokers from being one cluster, each with its name, such as that of its file.
+/// The conflicts that would prevent these brokers from forming one cluster. Each broker comes with
+/// a label for messages, such as its file name.
 pub fn disagreements(brokers: &[(String, BrokerConfig)]) -> Vec<String> {
-    // One alone has nobody to miss, whatever its list says.
+    // A single broker has nothing to conflict with, whatever its seed list contains.
     if brokers.len() < 2 {
         return Vec::new();
     }
@@ -24,14 +25,15 @@ fn same_ids(brokers: &[(String, BrokerConfig)]) -> Vec<String> {
         let first = brokers[..index].iter().find(|(_, c)| c.broker_id() == id);
         if let Some((first, _)) = first {
             found.push(format!(
-                "{first} and {name} both have broker.id = {id}: give each broker its own"
+                "{first} and {name} both have broker.id = {id}: give each broker a unique id"
             ));
         }
     }
     found
 }
 
-/// Only brokers that are in their own list form a cluster; one that joins may have another list.
+/// Only brokers that are in their own seed list form the cluster; a joining broker may have a
+/// different list.
 fn other_seeds(brokers: &[(String, BrokerConfig)]) -> Option<String> {
     let mut founders = brokers.iter().filter_map(|(name, config)| {
         let mut seeds = config.seeds();
@@ -42,7 +44,8 @@ fn other_seeds(brokers: &[(String, BrokerConfig)]) -> Option<String> {
     let (first, seeds) = founders.next()?;
     let (other, theirs) = founders.find(|(_, theirs)| *theirs != seeds)?;
     Some(format!(
-        "seed.brokers differ, write the same in both: {first} has \"{seeds}\", {other} has \"{theirs}\""
+        "seed.brokers must be the same on both brokers: {first} has \"{seeds}\", {other} has \
+         \"{theirs}\""
     ))
 }
 
@@ -51,7 +54,7 @@ fn shown(seeds: &[PeerAddress]) -> String {
     seeds.iter().map(shown).collect::<Vec<_>>().join(",")
 }
 
-/// One speaks what another does not take, unless they are at most a step apart.
+/// Brokers can connect to each other only if their `peer.tls` modes are at most one step apart.
 fn other_tls(brokers: &[(String, BrokerConfig)]) -> Option<String> {
     let step = |(_, config): &&(String, BrokerConfig)| config.peer_tls();
     let (first, last) = (
@@ -61,15 +64,15 @@ fn other_tls(brokers: &[(String, BrokerConfig)]) -> Option<String> {
     let (least, most) = (first.1.peer_tls(), last.1.peer_tls());
     (most as u8 - least as u8 > 1).then(|| {
         format!(
-            "brokers do not understand each other: peer.tls is {least} in {} and {most} in {}; the steps \
-             from one to the other are off, accept, connect and require, each on all brokers before \
-             the next",
+            "brokers cannot connect to each other: peer.tls is {least} in {} and {most} in {}; \
+             move through off, accept, connect and require in order, completing each step on \
+             all brokers before the next",
             first.0, last.0
         )
     })
 }
 
-/// Seeds have to lead to where brokers listen for each other, which is not where clients connect.
+/// Seed addresses must point to the peer listeners, not to the client listeners.
 fn other_ports(brokers: &[(String, BrokerConfig)]) -> BTreeSet<String> {
     let mut found = BTreeSet::new();
     for (name, config) in brokers {
@@ -90,7 +93,7 @@ fn other_ports(brokers: &[(String, BrokerConfig)]) -> BTreeSet<String> {
     found
 }
 
-/// None where the system chooses it.
+/// The port of the peer listener, or `None` if the operating system chooses it.
 fn port_for_brokers(config: &BrokerConfig) -> Option<u16> {
     let listener: Address = config.fixed.peer_listener.parse().ok()?;
     Some(listener.port).filter(|port| *port != 0)
@@ -149,15 +152,14 @@ mod tests {
         let first: &[&str] = &["broker.id=1", SEEDS];
         assert_eq!(
             of(&[first, first]),
-            ["b1 and b2 both have broker.id = 1: give each broker its own"]
+            ["b1 and b2 both have broker.id = 1: give each broker a unique id"]
         );
         let other = "seed.brokers=1@10.0.0.1:9192,2@10.0.0.7:9192";
         assert_eq!(
             of(&[first, &["broker.id=2", other]]),
-            [
-                "seed.brokers differ, write the same in both: b1 has \"1@10.0.0.1:9192,2@10.0.0.2:9192\", \
-              b2 has \"1@10.0.0.1:9192,2@10.0.0.7:9192\""
-            ]
+            ["seed.brokers must be the same on both brokers: b1 has \
+                 \"1@10.0.0.1:9192,2@10.0.0.2:9192\", b2 has \
+                 \"1@10.0.0.1:9192,2@10.0.0.7:9192\""]
         );
         assert_eq!(
             of(&[first, &["broker.id=2", SEEDS, "peer.listener=:9193"]]),

@@ -1,4 +1,4 @@
-//! Where traces go, by OpenTelemetry's own settings.
+//! Trace export, configured with OpenTelemetry's standard settings.
 
 use super::table::broker_name;
 use super::{BrokerConfig, Secret};
@@ -8,24 +8,24 @@ use tidelog_fetch::Authorities;
 
 const ENDPOINT: &str = broker_name("otel.exporter.otlp.endpoint");
 const HEADERS: &str = broker_name("otel.exporter.otlp.headers");
-/// Where collectors take traces, unless the address says so itself.
+/// The OTLP path for traces, appended unless the endpoint already ends with it.
 const PATH: &str = "/v1/traces";
 
-/// A collector of traces.
+/// The settings for exporting traces to a collector.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CollectorSettings {
     pub url: String,
     pub headers: Vec<(String, Secret)>,
     pub trusted: Authorities,
-    /// What traces call this cluster.
+    /// The service name of this cluster in traces.
     pub service: String,
 }
 
 impl BrokerConfig {
-    /// Where traces go; `None`: nowhere.
+    /// The collector settings, or `None` if tracing is disabled.
     ///
     /// # Errors
-    /// The setting that makes no sense, and what is wrong with it.
+    /// Returns the invalid setting and the reason.
     pub fn collector(&self) -> Result<Option<CollectorSettings>, (&'static str, String)> {
         let fixed = &self.fixed;
         let endpoint = fixed.otel_exporter_otlp_endpoint.trim_end_matches('/');
@@ -47,7 +47,7 @@ impl BrokerConfig {
     }
 }
 
-/// Reads `NAME=VALUE`, comma-separated. Errors show no value.
+/// Parses comma-separated `NAME=VALUE` pairs. Errors never include a value.
 fn headers(text: &str) -> Result<Vec<(String, Secret)>, String> {
     let parts = text.split(',').map(str::trim).filter(|p| !p.is_empty());
     let read = parts.enumerate().map(|(place, part)| {
@@ -95,7 +95,7 @@ mod tests {
             .collect();
         assert_eq!(headers, [("Authorization", "Basic YWJj="), ("x-key", "5%")]);
         let refused = load(&[ENDPOINT, "otel.exporter.otlp.headers=a=b,my secret"]);
-        let refused = refused.expect_err("refused");
+        let refused = refused.expect_err("rejected");
         assert!(refused.contains("header 2 is not NAME=VALUE"), "{refused}");
         assert!(!refused.contains("my secret"), "{refused}");
     }
@@ -103,7 +103,7 @@ mod tests {
     #[test]
     fn what_is_no_address_is_refused_at_the_start() {
         let refused = load(&["otel.exporter.otlp.endpoint=127.0.0.1:4318"]);
-        let refused = refused.expect_err("refused");
+        let refused = refused.expect_err("rejected");
         assert!(refused.contains("http://"), "{refused}");
     }
 }

@@ -1,18 +1,18 @@
-//! How many connections clients may have.
+//! Limits on the number of client connections.
 
 use super::table::DynamicValues;
 use std::net::IpAddr;
 
-/// Connections at the same time.
+/// Maximum numbers of concurrent connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Allowed {
     pub in_all: usize,
     pub from_address: usize,
 }
 
-/// What holds now for a connection from `address`.
+/// The current limits for a connection from `address`.
 pub fn allowed(settings: &DynamicValues, address: IpAddr) -> Allowed {
-    // A listener for both families sees IPv4 addresses within IPv6 ones.
+    // A dual-stack listener sees IPv4 clients as IPv4-mapped IPv6 addresses.
     let address = address.to_canonical();
     let mut overrides = settings.max_connections_per_ip_overrides.iter();
     let own = overrides.find(|(of, _)| *of == address);
@@ -22,7 +22,7 @@ pub fn allowed(settings: &DynamicValues, address: IpAddr) -> Allowed {
     }
 }
 
-/// The pairs of `IP:COUNT[,IP:COUNT...]`; `None` for what is none.
+/// Parses `IP:COUNT[,IP:COUNT...]`, yielding `None` for each invalid pair.
 pub fn counts(text: &str) -> impl Iterator<Item = Option<(IpAddr, usize)>> {
     let parts = text.split(',').map(str::trim).filter(|p| !p.is_empty());
     parts.map(|part| {

@@ -1,16 +1,16 @@
-//! Addresses with the name of their listener, as Kafka writes them: `NAME://HOST:PORT`.
+//! Addresses with a listener name, in Kafka's syntax: `NAME://HOST:PORT`.
 
 use super::Address;
 use std::fmt;
 use tidelog_address::AddressError;
 
-/// The name of an address that has none, which is also Kafka's protocol without TLS and login.
+/// The default listener name, which is also Kafka's protocol without TLS or SASL.
 pub const PLAINTEXT: &str = "PLAINTEXT";
 
-/// An address of a listener: the one it listens at, or the one that its clients connect to.
+/// The bind address or the advertised address of a listener.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Endpoint {
-    /// In capitals, as case does not count.
+    /// The listener name in upper case; names are case-insensitive.
     pub listener: String,
     pub address: Address,
 }
@@ -21,29 +21,29 @@ impl fmt::Display for Endpoint {
     }
 }
 
-/// Reads places to listen at, comma-separated; one without a host is every address of the machine.
+/// Parses comma-separated bind addresses. An address without a host binds all interfaces.
 ///
 /// # Errors
-/// What is wrong with the first that is none, or that there is none at all.
+/// Fails on the first invalid address, or if the list is empty.
 pub fn listeners(text: &str) -> Result<Vec<Endpoint>, String> {
     let all = read(text, Address::of_listener)?;
     if all.is_empty() {
-        return Err("clients need a way in: write \"HOST:PORT\"".to_owned());
+        return Err("at least one listener is required: write \"HOST:PORT\"".to_owned());
     }
     Ok(all)
 }
 
-/// Reads addresses to connect to, comma-separated; there may be none.
+/// Parses comma-separated advertised addresses. The list may be empty.
 ///
 /// # Errors
-/// What is wrong with the first that is none, or that nobody can connect to.
+/// Fails on the first address that is invalid or is a wildcard address.
 pub fn advertised(text: &str) -> Result<Vec<Endpoint>, String> {
     let all = read(text, str::parse)?;
     match all.iter().find(|e| e.address.is_unspecified()) {
         None => Ok(all),
         Some(Endpoint { address, .. }) => Err(format!(
-            "{} is every address of a machine, and nobody can connect to that: write the one that \
-             clients use, \"HOST:{}\"",
+            "cannot advertise the wildcard address {}: write the address that clients connect \
+             to, \"HOST:{}\"",
             address.host, address.port
         )),
     }
@@ -58,13 +58,13 @@ fn read(
         let (listener, rest) = part.split_once("://").unwrap_or((PLAINTEXT, part));
         if !is_name(listener) {
             return Err(format!(
-                "\"{listener}\" is no name of a listener, which has letters, digits, - and _: write \
+                "\"{listener}\" is not a valid listener name (letters, digits, - and _): write \
                  \"NAME://{rest}\""
             ));
         }
         let address = address(rest).map_err(|error| match parts.len() {
             1 => error.to_string(),
-            _ => format!("of \"{part}\": {error}"),
+            _ => format!("in \"{part}\": {error}"),
         })?;
         Ok(Endpoint {
             listener: listener.to_uppercase(),
@@ -80,7 +80,8 @@ fn is_name(text: &str) -> bool {
     !text.is_empty() && text.chars().all(is_of_names)
 }
 
-/// As they are kept and shown. One that needs no name has none.
+/// Formats endpoints in their stored and displayed form. A single `PLAINTEXT` endpoint is written
+/// without its name.
 pub fn shown(endpoints: &[Endpoint]) -> String {
     match endpoints {
         [only] if only.listener == PLAINTEXT => only.address.to_string(),
@@ -119,11 +120,11 @@ mod tests {
         for (text, expected) in [
             ("", "write \"HOST:PORT\""),
             (",", "write \"HOST:PORT\""),
-            ("myhost", "it has no port: write \"myhost:PORT\""),
-            ("A://a:1,B://b", "of \"B://b\": it has no port"),
+            ("myhost", "missing port: write \"myhost:PORT\""),
+            ("A://a:1,B://b", "in \"B://b\": missing port"),
             ("://a:1", "write \"NAME://a:1\""),
-            ("A B://a:1", "\"A B\" is no name"),
-            ("A://B://a:1", "only PLAINTEXT://"),
+            ("A B://a:1", "\"A B\" is not a valid listener name"),
+            ("A://B://a:1", "only the optional PLAINTEXT://"),
         ] {
             let refused = listeners(text).expect_err(text);
             assert!(refused.contains(expected), "{text}: {refused}");
@@ -136,7 +137,7 @@ mod tests {
     }
 
     proptest! {
-        /// What is shown is read again as the same.
+        /// Formatting and parsing round-trip.
         #[test]
         fn what_is_shown_is_read(
             all in prop::collection::vec(("[A-Z0-9_-]{1,9}", "[a-z][a-z0-9.-]{0,9}", any::<u16>()), 1..5),

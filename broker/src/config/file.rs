@@ -1,4 +1,4 @@
-//! The file of a broker's settings: TOML, with Kafka's names, or a file of Kafka's itself.
+//! The broker's configuration file: TOML with Kafka's setting names, or a Kafka properties file.
 
 use super::table::Kind;
 use super::{ConfigError, kafka, setting_of, shown};
@@ -8,16 +8,16 @@ use std::path::Path;
 use tidelog_text::properties::{self, Property};
 use toml::de::{DeTable, DeValue};
 
-/// One setting of a file.
+/// One setting in a file.
 #[derive(PartialEq, Eq)]
 pub struct Given {
     pub name: String,
     pub value: String,
-    /// From 1 on.
+    /// The line number, starting at 1.
     pub line: usize,
 }
 
-/// As people may see it: the value may be a secret.
+/// Hides the value if it is a secret.
 impl fmt::Debug for Given {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Given { name, value, line } = self;
@@ -31,19 +31,19 @@ impl From<Property> for Given {
     }
 }
 
-/// What is in a file.
+/// The parsed contents of a configuration file.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Contents {
-    /// Settings in TOML, whatever they are.
+    /// Settings in TOML, not yet validated.
     Ours(Vec<Given>),
-    /// `server.properties`, or another by its kind.
+    /// A Kafka properties file, such as `server.properties`.
     Kafkas(Vec<kafka::Line>),
 }
 
-/// Reads a file.
+/// Reads and parses a configuration file.
 ///
 /// # Errors
-/// When it cannot be read, or is of neither format.
+/// Fails if the file cannot be read or is in neither format.
 pub fn read(path: &Path) -> Result<Contents, ConfigError> {
     let wrong = |reason: String| ConfigError::File {
         path: path.display().to_string(),
@@ -54,8 +54,10 @@ pub fn read(path: &Path) -> Result<Contents, ConfigError> {
     understand(&bytes, is_named_so).map_err(wrong)
 }
 
-/// Whatever is TOML is ours. What is not is Kafka's if its name says so, or if nothing in it stands
-/// in quotes and one of its settings is none of ours. Numbers alone look the same in both.
+/// Detects the format and parses the file. Valid TOML is read as TOML, unless the file has the
+/// `.properties` extension and no quotes, because a file with only numbers is valid in both
+/// formats. Other text is read as Kafka properties if the file has that extension, or if it has no
+/// quotes and contains a Kafka-only setting.
 fn understand(bytes: &[u8], is_named_so: bool) -> Result<Contents, String> {
     let text = tidelog_text::decode_or_latin1(bytes).map_err(|error| error.to_string())?;
     // TOML does not allow Latin-1.
@@ -78,7 +80,7 @@ fn understand(bytes: &[u8], is_named_so: bool) -> Result<Contents, String> {
     }
 }
 
-/// Whether a line, read as one of Kafka's, has signs of TOML.
+/// Whether a line, parsed as a property, has TOML quotes or brackets.
 fn is_quoted(given: &Given) -> bool {
     let begins = |text: &str, signs: &[char]| text.trim_start().starts_with(signs);
     begins(&given.name, &['[', '"', '\''])
@@ -99,7 +101,8 @@ fn parse(text: &str) -> Result<Vec<Given>, String> {
     Ok(given)
 }
 
-/// What is wrong, with its line, its setting, and the remedy where it is the usual one.
+/// Describes a TOML syntax error with its line, its setting, and the remedy for the common case of
+/// missing quotes.
 fn mistake(text: &str, error: &toml::de::Error) -> String {
     let at = error.span().map_or(0, |span| span.start);
     let number = line_at(text.as_bytes(), at);
@@ -112,16 +115,16 @@ fn mistake(text: &str, error: &toml::de::Error) -> String {
     let is_bare = value.starts_with(|c: char| c.is_alphanumeric() || "/.:*-".contains(c))
         && format!("value = {value}").parse::<toml::Table>().is_err();
     if is_bare {
-        // What has no known name may be a secret, misspelt or in a table.
+        // The value of an unknown name may be a secret whose name is misspelled or inside a table.
         let is_public = setting_of(name).is_some_and(|(_, setting)| setting.kind != Kind::Secret);
         let quoted = toml::Value::from(if is_public { value } else { "…" });
-        format!("line {number}: text stands in quotes: {name} = {quoted}")
+        format!("line {number}: text values must be quoted: {name} = {quoted}")
     } else {
         format!("line {number}: {name}: {}", error.message())
     }
 }
 
-/// The line of the byte `at`, from 1 on.
+/// The line number of byte `at`, starting at 1.
 fn line_at(text: &[u8], at: usize) -> usize {
     let before = &text[..at.min(text.len())];
     1 + before.iter().filter(|byte| **byte == b'\n').count()
@@ -146,7 +149,7 @@ fn note_lines(prefix: &str, table: &DeTable, text: &[u8], lines: &mut HashMap<St
     }
 }
 
-/// Makes names of nested tables again.
+/// Flattens nested tables back into dotted names.
 fn flatten(prefix: &str, value: &toml::Value, put: &mut impl FnMut(String, String)) {
     let text = match value {
         toml::Value::Table(table) => {
@@ -171,7 +174,7 @@ mod tests {
     use proptest::prelude::*;
 
     fn contents(name: &str, bytes: &[u8]) -> Result<Contents, String> {
-        let dir = tempfile::tempdir().expect("temporary folder");
+        let dir = tempfile::tempdir().expect("temporary directory");
         let path = dir.path().join(name);
         std::fs::write(&path, bytes).expect("write");
         let shown = format!("{}: ", path.display());
@@ -181,7 +184,7 @@ mod tests {
     fn read_bytes(name: &str, bytes: &[u8]) -> Result<Vec<Given>, String> {
         match contents(name, bytes)? {
             Contents::Ours(given) => Ok(given),
-            Contents::Kafkas(lines) => Err(format!("Kafka's: {lines:?}")),
+            Contents::Kafkas(lines) => Err(format!("Kafka properties: {lines:?}")),
         }
     }
 
@@ -214,23 +217,23 @@ mod tests {
         for (text, expected) in [
             (
                 "broker.id = 1\r\nlisteners = 0.0.0.0:9092 # all\r\n",
-                "line 2: text stands in quotes: listeners = \"0.0.0.0:9092\"",
+                "line 2: text values must be quoted: listeners = \"0.0.0.0:9092\"",
             ),
             (
                 "data.dir = /var/lib/tidelog",
-                "line 1: text stands in quotes: data.dir = \"/var/lib/tidelog\"",
+                "line 1: text values must be quoted: data.dir = \"/var/lib/tidelog\"",
             ),
             (
                 "http.password = secret",
-                "line 1: text stands in quotes: http.password = \"…\"",
+                "line 1: text values must be quoted: http.password = \"…\"",
             ),
             (
                 "peer.ssl.key.password = secret",
-                "line 1: text stands in quotes: peer.ssl.key.password = \"…\"",
+                "line 1: text values must be quoted: peer.ssl.key.password = \"…\"",
             ),
             (
                 "[http]\npassword = secret",
-                "line 2: text stands in quotes: password = \"…\"",
+                "line 2: text values must be quoted: password = \"…\"",
             ),
             ("a = 1\nb = 2\na = 3\n", "line 3: a: duplicate key"),
             ("a = 1\nb\n", "line 2: "),
@@ -297,14 +300,14 @@ mod tests {
                 "{name}: {text}"
             );
         }
-        // Mistakes in a file of ours, though some of its names are Kafka's.
+        // Syntax errors in a TOML file that also uses some Kafka-only names.
         for text in [
             "node.id = 1\nlisteners = '0.0.0.0:9092'\ndata.dir = /var\n",
             "broker.id = 1\nlisteners = 0.0.0.0:9092\n",
             "node.id = 1\n[log]\ndirs = /var\n",
         ] {
             let said = contents("broker.toml", text.as_bytes()).expect_err(text);
-            assert!(said.contains("text stands in quotes"), "{said}");
+            assert!(said.contains("text values must be quoted"), "{said}");
         }
     }
 
@@ -312,12 +315,12 @@ mod tests {
     fn javas_own_encoding_is_read_in_a_file_of_kafkas() {
         let text = b"# f\xfcr alle\nnode.id=1\nlog.dirs=/d\xe4ten\n";
         let Ok(Contents::Kafkas(lines)) = contents("server", text) else {
-            panic!("not Kafka's");
+            panic!("not detected as Kafka properties");
         };
         assert_eq!(lines[1].became.to_string(), "data.dir = /däten");
         let utf8 = contents("server", "node.id=1\nlog.dirs=/däten\n".as_bytes());
         let Ok(Contents::Kafkas(lines)) = utf8 else {
-            panic!("not Kafka's");
+            panic!("not detected as Kafka properties");
         };
         assert_eq!(lines[1].became.to_string(), "data.dir = /däten");
     }
@@ -339,7 +342,7 @@ mod tests {
             }
         }
 
-        /// What is written as text comes back as it is.
+        /// A quoted string is read back unchanged.
         #[test]
         fn text_in_quotes_is_kept(value in "\\PC{0,20}", before in 0_usize..5) {
             let table = toml::Table::from_iter([("data.dir".to_owned(), value.clone().into())]);

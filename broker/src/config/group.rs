@@ -11,22 +11,22 @@ use crate::metadata::MetadataImage;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-/// A setting of groups that the broker keeps within bounds.
+/// A group setting whose range is limited by broker settings.
 struct Bounded {
     setting: &'static TopicSetting,
     value: fn(&mut GroupValues) -> &mut i32,
-    /// None: 0.
+    /// `None` means 0.
     min: Option<Bound>,
     max: Bound,
 }
 
-/// A setting of the broker.
+/// The broker setting that provides a bound.
 struct Bound {
     name: &'static str,
     value: fn(&FixedValues) -> i32,
 }
 
-/// The setting of groups that is in this field; in a constant, a misspelt one does not compile.
+/// The group setting stored in `field`. In a constant, a misspelled field fails to compile.
 const fn group_setting_in(field: &str) -> &'static TopicSetting {
     let mut at = 0;
     while !is_field_of(GROUP[at].name, field) {
@@ -35,7 +35,7 @@ const fn group_setting_in(field: &str) -> &'static TopicSetting {
     &GROUP[at]
 }
 
-/// As [`group_setting_in`], the name of the broker's setting.
+/// Like [`group_setting_in`], but returns the name of a broker setting.
 const fn name_in(field: &str) -> &'static str {
     let mut at = 0;
     while !is_field_of(FIXED[at].name, field) {
@@ -134,7 +134,8 @@ impl Bounded {
     }
 }
 
-/// Heartbeats that come too rarely: a member has to have time for one before its session ends.
+/// Finds a heartbeat interval that is not below its session timeout. A member must be able to send
+/// a heartbeat before its session expires.
 fn too_rare(values: &GroupValues) -> Option<[&'static TopicSetting; 2]> {
     macro_rules! unless_below {
         ($heartbeat:ident, $session:ident) => {
@@ -159,10 +160,10 @@ fn too_rare(values: &GroupValues) -> Option<[&'static TopicSetting; 2]> {
         ))
 }
 
-/// Checks the broker's own values against its bounds.
+/// Checks the broker's group defaults against its bounds.
 ///
 /// # Errors
-/// The setting and what is wrong with it.
+/// Returns the invalid setting and the reason.
 pub fn check_bounds(broker: &BrokerConfig) -> Result<(), (&'static str, String)> {
     let mut values: GroupValues = of_broker(GROUP, broker, &MetadataImage::default());
     for bounded in &BOUNDED {
@@ -185,15 +186,16 @@ pub fn check_bounds(broker: &BrokerConfig) -> Result<(), (&'static str, String)>
     }
 }
 
-/// The name of what gives the default.
+/// The name of the broker setting that provides the default.
 fn broker_setting_of(setting: &'static TopicSetting) -> &'static str {
     setting.broker.unwrap_or(setting.name)
 }
 
-/// Checks what a group's own settings would be, all together.
+/// Validates the complete set of a group's overrides.
 ///
 /// # Errors
-/// Why they cannot be; unknown names with the nearest right one.
+/// Returns the reason why they are invalid. For an unknown name, it suggests the most similar valid
+/// name.
 pub fn check_group_settings(
     own: &BTreeMap<String, String>,
     broker: &BrokerConfig,
@@ -230,7 +232,7 @@ pub fn check_group_settings(
     }
 }
 
-/// Values as they hold: the bounds may have become narrower since they were set.
+/// Clamps values to the bounds, which may have been narrowed since the values were set.
 pub fn within_bounds(mut values: GroupValues, fixed: &FixedValues) -> GroupValues {
     for bounded in &BOUNDED {
         let (bounds, value) = (bounded.bounds(fixed), (bounded.value)(&mut values));

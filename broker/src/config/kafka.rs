@@ -1,8 +1,9 @@
-//! What a file of Apache Kafka's, `server.properties`, is to this broker.
+//! Translates an Apache Kafka `server.properties` file into this broker's settings.
 //!
-//! Each line that has a counterpart counts, most of them under the same name. What nobody misses is
-//! left out and named once. What would be dangerous to leave out keeps the broker from starting,
-//! unless the setting that it is about is given elsewhere (`--set`, the environment, another line).
+//! Each line that has a counterpart is applied, usually under the same name. Lines that are safe to
+//! ignore are ignored and logged once. A line that would be dangerous to ignore prevents startup,
+//! unless the corresponding setting is configured elsewhere (`--set`, the environment or another
+//! line).
 
 mod members;
 mod names;
@@ -19,10 +20,10 @@ use names::Counterpart;
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 
-/// One setting of the file, and what became of it.
+/// One setting in the file, and its translation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Line {
-    /// From 1 on.
+    /// The line number, starting at 1.
     pub number: usize,
     pub name: String,
     pub became: Became,
@@ -30,26 +31,26 @@ pub struct Line {
 
 #[derive(Clone, PartialEq, Eq)]
 pub enum Became {
-    /// These settings with these values.
+    /// Translated to these settings and values.
     Settings(Vec<(String, String)>),
-    /// Nothing, because it is so anyway.
+    /// Nothing to set, because the broker already behaves this way.
     Met(&'static str),
-    /// Nothing, because a setting of that name counts instead.
+    /// Ignored, because the named setting takes precedence.
     Behind(&'static str),
-    /// Nothing, because the same name stands in that later line again.
+    /// Ignored, because the same name appears again on this later line.
     Repeated(usize),
-    /// Nothing: there is no counterpart.
+    /// Ignored, because there is no counterpart.
     LeftOut,
-    /// Nothing. Kafka has no such name either, but this one.
+    /// Ignored. Kafka does not know the name either, but has this similar one.
     Misspelt(&'static str),
     Refused(Refusal),
 }
 
-/// Why a broker does not start with a line.
+/// Why a line prevents the broker from starting.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal {
     text: String,
-    /// The setting that answers the question when it is given elsewhere.
+    /// The setting that lifts the rejection if it is configured elsewhere.
     unless: Option<&'static str>,
 }
 
@@ -66,11 +67,12 @@ impl Became {
     }
 }
 
-/// The values of a file, each name's last.
+/// The last value of each name in a file.
 struct Values(HashMap<String, (usize, String)>);
 
 impl Values {
-    /// Empty where the file has nothing of that name. Kafka does not mind blanks around values.
+    /// The trimmed value, since Kafka ignores surrounding whitespace. Empty if the file does not
+    /// have the name.
     fn of(&self, name: &str) -> &str {
         self.0.get(name).map_or("", |(_, value)| value.trim())
     }
@@ -80,19 +82,19 @@ impl Values {
     }
 }
 
-/// Parts of a value that is a list.
+/// The items of a comma-separated list.
 fn parts(list: &str) -> impl Iterator<Item = &str> {
     list.split(',')
         .map(str::trim)
         .filter(|part| !part.is_empty())
 }
 
-/// Whether one of these settings is Kafka's only.
+/// Whether any of these settings exists only in Kafka.
 pub fn is_kafkas(given: &[Given]) -> bool {
     given.iter().any(|g| names::instead_of(&g.name).is_some())
 }
 
-/// What becomes of each setting of a file.
+/// Translates each setting of a file.
 pub fn translate(given: Vec<Given>) -> Vec<Line> {
     let last = given
         .iter()
@@ -101,7 +103,7 @@ pub fn translate(given: Vec<Given>) -> Vec<Line> {
     let members = Members::of(&values);
     let became = |given: &Given| match values.0.get(&given.name) {
         Some((line, _)) if *line != given.line => Became::Repeated(*line),
-        // The rest of its file is about another kind of process.
+        // The rest of a controller-only file configures a different kind of process.
         _ if members.are_controllers_only() && given.name != "process.roles" => Became::LeftOut,
         _ => {
             let became = meaning(&given.name, &values, &members);
@@ -138,7 +140,8 @@ fn meaning(name: &str, values: &Values, members: &Members<'_>) -> Became {
     if let Some(became) = members.became(name) {
         return became;
     }
-    // Kafka has users with their passwords there, or what a broker says to others.
+    // In Kafka, this setting holds users and passwords, or the broker's own inter-broker
+    // credentials.
     if name.ends_with(names::JAAS) && value.contains(" user_") {
         return Became::refused(names::USERS, Some("first.user"));
     }
@@ -147,19 +150,19 @@ fn meaning(name: &str, values: &Values, members: &Members<'_>) -> Became {
         Some(Counterpart::Named(ours)) => Became::one(ours, value),
         Some(Counterpart::Always(reason)) => Became::Met(reason),
         Some(Counterpart::Missing(harmless, _)) if harmless.contains(&value) => {
-            Became::Met("it asks for nothing")
+            Became::Met("this value enables nothing")
         }
         Some(Counterpart::Missing(_, reason)) => Became::refused(reason, None),
-        // Kafka's default, which is no limit.
+        // Kafka's default, which means unlimited.
         None if (name, value) == ("queued.max.request.bytes", "-1") => {
-            Became::Met("requests always have a limit here")
+            Became::Met("Tidelog always limits request memory")
         }
         None if setting_of(name).is_some() => Became::one(name, value),
         None => names::misspelt(name).map_or(Became::LeftOut, Became::Misspelt),
     }
 }
 
-/// Why a value is not to be taken by the letter, if it is not.
+/// Why a value cannot be taken literally, if that is the case.
 fn no_plain_text(value: &str, ours: &str) -> Option<String> {
     let provided = value
         .split_once("${")
@@ -167,16 +170,17 @@ fn no_plain_text(value: &str, ours: &str) -> Option<String> {
     if let Some((inner, _)) = provided.filter(|(inner, _)| inner.contains(':')) {
         let variable = super::variable_of(ours);
         return Some(format!(
-            "Kafka's config providers are not asked for ${{{inner}}}: write the value itself, or \
-             give it as {variable} in the environment or by --set {ours}=…"
+            "Kafka's config providers are not supported, so ${{{inner}}} cannot be resolved: \
+             write the value itself, or set it with the environment variable {variable} or with \
+             --set {ours}=…"
         ));
     }
     value
         .starts_with(['"', '\''])
-        .then(|| "quotes are part of a value in this format: leave them out".to_owned())
+        .then(|| "quotes are part of the value in a properties file: remove them".to_owned())
 }
 
-/// `log.dirs`, or where that is missing `log.dir`.
+/// Translates `log.dirs`, or `log.dir` if the former is absent.
 fn folder(name: &str, values: &Values) -> Became {
     const OURS: &str = "data.dir";
     if name == "log.dir" && values.has("log.dirs") {
@@ -184,24 +188,25 @@ fn folder(name: &str, values: &Values) -> Became {
     }
     let folders: Vec<&str> = parts(values.of(name)).collect();
     match folders[..] {
-        [] => Became::refused("it names no folder", Some(OURS)),
+        [] => Became::refused("no directory is specified", Some(OURS)),
         [one] => Became::one(OURS, one),
         [first, ..] => Became::refused(
             format!(
-                "a broker has one folder here: join the disks by RAID or LVM and name one, such as \
-                 {first}"
+                "Tidelog supports one data directory per broker: combine the disks with RAID \
+                 or LVM and specify one directory, such as {first}"
             ),
             Some(OURS),
         ),
     }
 }
 
-/// Leaves out settings that the file also gives by our name, and checks the values of the others.
+/// Drops settings that the file also has under their Tidelog name, and validates the values of the
+/// others.
 fn checked(name: &str, became: Became, values: &Values) -> Became {
     let Became::Settings(mut settings) = became else {
         return became;
     };
-    // `broker.id` is a name of Kafka's as well, and the older one.
+    // `broker.id` is also a Kafka name, and is older than `node.id`.
     let is_behind = |ours: &str| ours != name && ours != "broker.id" && values.has(ours);
     settings.retain(|(ours, _)| !is_behind(ours));
     for (ours, value) in &mut settings {
@@ -217,13 +222,14 @@ fn checked(name: &str, became: Became, values: &Values) -> Became {
         }
     }
     if settings.is_empty() {
-        Became::Met("the file has it by its name here, too")
+        Became::Met("the file also sets it under its Tidelog name")
     } else {
         Became::Settings(settings)
     }
 }
 
-/// Every setting that the file makes, and what of the file does so; later ones count.
+/// Every setting that the file produces, with its origin in the file. Later settings override
+/// earlier ones.
 pub fn settings(lines: &[Line]) -> impl Iterator<Item = (&str, &str, String)> {
     let is_silent = !lines.iter().any(|line| line.name == "listeners");
     let default = is_silent.then(|| ("listeners", ":9092", "Kafka's default".to_owned()));
@@ -241,10 +247,10 @@ pub fn settings(lines: &[Line]) -> impl Iterator<Item = (&str, &str, String)> {
     default.into_iter().chain(of_lines)
 }
 
-/// Checks that nothing is asked for that is not there.
+/// Checks that the file does not require an unsupported feature.
 ///
 /// # Errors
-/// Every line that does, unless the setting that it is about `is_given` elsewhere.
+/// Lists every rejected line, except those whose corresponding setting `is_configured` elsewhere.
 pub fn check(lines: &[Line], is_given: impl Fn(&str) -> bool) -> Result<(), String> {
     let refused = lines.iter().filter_map(|line| match &line.became {
         Became::Refused(refusal) if !refusal.unless.is_some_and(&is_given) => {
@@ -257,13 +263,13 @@ pub fn check(lines: &[Line], is_given: impl Fn(&str) -> bool) -> Result<(), Stri
         [] => Ok(()),
         [one] => Err(one.clone()),
         all => Err(format!(
-            "a file of Apache Kafka that cannot be taken as it is:\n  {}",
+            "this Apache Kafka properties file cannot be used unchanged:\n  {}",
             all.join("\n  ")
         )),
     }
 }
 
-/// What the log tells of a file when a broker starts: the names that were left out, in order.
+/// The sorted names of the ignored settings, for the startup log.
 pub fn left_out(lines: &[Line]) -> Option<String> {
     let left_out = lines.iter().filter(|line| line.became == Became::LeftOut);
     let names: BTreeSet<&str> = left_out.map(|line| line.name.as_str()).collect();
@@ -271,7 +277,7 @@ pub fn left_out(lines: &[Line]) -> Option<String> {
     (!names.is_empty()).then(|| names.join(", "))
 }
 
-/// What looks like a slip in a file.
+/// Describes the likely mistakes in a file: misspelled and repeated names.
 pub fn slips(lines: &[Line]) -> Option<String> {
     let is_slip = |line: &&Line| matches!(line.became, Became::Misspelt(_) | Became::Repeated(_));
     let slips = lines.iter().filter(is_slip);
@@ -280,7 +286,7 @@ pub fn slips(lines: &[Line]) -> Option<String> {
     (!slips.is_empty()).then(|| slips.join("; "))
 }
 
-/// As people may see it: values may be secrets.
+/// Hides values that are secrets.
 impl fmt::Debug for Became {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{self}")
@@ -297,11 +303,11 @@ impl fmt::Display for Became {
                 f.write_str(&shown.collect::<Vec<_>>().join(", "))
             }
             Became::Met(reason) => write!(f, "nothing to set: {reason}"),
-            Became::Behind(other) => write!(f, "{other} counts"),
-            Became::Repeated(line) => write!(f, "line {line} has it again, and counts"),
-            Became::LeftOut => f.write_str("left out"),
-            Became::Misspelt(meant) => write!(f, "left out: did you mean {meant}?"),
-            Became::Refused(_) => f.write_str("left out: it is given elsewhere"),
+            Became::Behind(other) => write!(f, "overridden by {other}"),
+            Became::Repeated(line) => write!(f, "overridden by line {line}"),
+            Became::LeftOut => f.write_str("ignored"),
+            Became::Misspelt(meant) => write!(f, "ignored: did you mean {meant}?"),
+            Became::Refused(_) => f.write_str("ignored: configured elsewhere"),
         }
     }
 }
