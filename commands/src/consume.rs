@@ -1,7 +1,8 @@
 //! `tidelog consume`: prints the records of topics.
 //!
-//! [`reader`] reads, as a group's [`member`] if told so, between the [`ends`] that it finds, also
-//! [`newcomers`]; [`printer`] prints by a [`format`]; [`interrupt`] hears Ctrl-C.
+//! [`reader`] consumes up to the [`ends`], optionally as a group [`member`], and picks up new
+//! partitions through [`newcomers`]. [`printer`] prints records in a [`format`], and [`interrupt`]
+//! handles Ctrl-C.
 
 pub(crate) mod ends;
 pub(crate) mod format;
@@ -34,57 +35,57 @@ use tidelog_client::Operation;
 pub struct Consume {
     #[command(flatten)]
     target: Target,
-    /// Topics, or TOPIC:PARTITION,...; in quotes, * stands for any characters of a name and ? for
-    /// one
+    /// Topics, each as TOPIC or TOPIC:PARTITION,...; in a quoted name, * matches any characters and
+    /// ? matches one
     #[arg(required = true, value_name = "TOPIC", value_parser = topics)]
     topics: Vec<Places>,
-    /// Start at the first record; what happens anyway without --follow. With --group, where the
-    /// group has committed nothing yet
+    /// Start at the first record (the default without --follow). With --group, applies to
+    /// partitions without a committed offset
     #[arg(long, conflicts_with = "offset")]
     from_beginning: bool,
-    /// Start here: an offset, earliest, latest, now, -N for the last N, a time such as 2026-12-20
-    /// or 2026-12-20T13:30:00+01:00, @MILLISECONDS since 1970, or a time ago such as 5m, 1h30m or
-    /// 7d
-    #[arg(long, short, value_name = "PLACE", allow_hyphen_values = true, value_parser = position)]
+    /// Start position: an offset, earliest, latest, now, -N for the last N records, a time such as
+    /// 2026-12-20 or 2026-12-20T13:30:00+01:00, @MILLISECONDS since 1970, or a duration ago such as
+    /// 5m, 1h30m or 7d
+    #[arg(long, short, value_name = "POSITION", allow_hyphen_values = true, value_parser = position)]
     offset: Option<Position>,
-    /// End before this place, said as for --offset; with --follow also one that is yet to come
-    #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = position)]
+    /// Stop before this position, in the same format as --offset; with --follow it may be in the
+    /// future
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = position)]
     until: Option<Position>,
-    /// Read this partition only; may be given several times
+    /// Read only this partition. Can be repeated
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     partition: Vec<i32>,
-    /// Read as a member of this consumer group: go on from what it has committed, share the
-    /// partitions with its other members, and commit what is printed. `tidelog group reset-offsets`
-    /// sets it back
+    /// Consume as a member of this consumer group: resume from its committed offsets, share
+    /// partitions with its other members, and commit the printed records. Use `tidelog group
+    /// reset-offsets` to rewind the group
     #[arg(long, short, value_name = "NAME", conflicts_with_all = ["offset", "partition"])]
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     group: Option<String>,
-    /// Wait for new records, also those of topics and partitions that are yet to be made; starts
-    /// after the last one there is unless told where
+    /// Wait for new records, including those of topics and partitions created later. Starts at the
+    /// end unless a start position is given
     #[arg(long, short)]
     follow: bool,
-    /// Stop after this many
+    /// Stop after this many records
     #[arg(long, short = 'n', short_alias = 'c', value_name = "N")]
     max_records: Option<u64>,
-    /// How to print a record: %k key, %v value, %o offset, %p partition, %t topic, %d time as
-    /// 2026-12-20T13:30:00.000Z, %T time in milliseconds since 1970, %h headers, %K and %V how many
-    /// bytes key and value have, %% a percent sign; \n, \t and other escapes are known
+    /// Record format: %k key, %v value, %o offset, %p partition, %t topic, %d time as
+    /// 2026-12-20T13:30:00.000Z, %T time in milliseconds since 1970, %h headers, %K and %V key and
+    /// value size in bytes, %% a percent sign; \n, \t and other escapes are supported
     #[arg(long, default_value = "%v\\n", value_parser = format)]
     format: Format,
     /// Print time, partition, offset, key and headers before each value
     #[arg(long, short, conflicts_with = "format")]
     long: bool,
-    /// Print this for a key, value or header that is null; without it nothing, and null with --long
+    /// Text to print for a null key, value or header; empty by default, or `null` with --long
     #[arg(long, value_name = "TEXT")]
     null: Option<String>,
 }
 
-/// Parses one argument. Other tools take a format after `-f`.
+/// Parses one topic argument. Rejects format strings, which other tools accept after `-f`.
 fn topics(text: &str) -> Result<Places, String> {
     if text.contains('%') {
         return Err(
-            "no topic has % in its name; --format says how to print records, and -f waits for new \
-             ones"
+            "a topic name cannot contain %; use --format to format records (-f means --follow)"
                 .to_owned(),
         );
     }
@@ -111,7 +112,7 @@ impl Consume {
             let ended = ended?;
             if let (Ended::LeftOut, Some(group)) = (ended, &self.group) {
                 eprintln!(
-                    "tidelog: the other members of group {group:?} read all partitions; \
+                    "tidelog: all partitions are assigned to other members of group {group:?}; \
                      `tidelog group describe {group}` shows them"
                 );
             }

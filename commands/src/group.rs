@@ -1,5 +1,5 @@
-//! `tidelog group`: consumer groups, how far they have come ([`lag`], [`describe`]), and setting them
-//! back or forth ([`reset`]).
+//! `tidelog group`: lists consumer groups, shows their progress ([`lag`], [`describe`]) and resets
+//! their offsets ([`reset`]).
 
 mod describe;
 mod lag;
@@ -32,19 +32,19 @@ pub struct Group {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Show all groups
+    /// List all groups
     #[command(after_help = "Example:\n  tidelog group list --output json")]
     List,
-    /// Show how many records wait for each group, the worst first
+    /// Show the lag of each group, highest first
     ///
-    /// Where a group has committed nothing yet, all that the partition keeps counts. Share groups are
-    /// in `tidelog queue list`.
+    /// In a partition without a committed offset, all retained records count as lag. For share
+    /// groups, see `tidelog queue list`.
     #[command(after_help = "Example:\n  tidelog group lag")]
     Lag,
-    /// Show a group's members, its offsets and how far it lags behind
+    /// Show a group's members, offsets and lag
     #[command(after_help = "Example:\n  tidelog group describe billing")]
     Describe { group: String },
-    /// Set the offsets of a group that has no members; shows what would change unless --execute
+    /// Reset the offsets of a group that has no members; a dry run unless --execute is given
     #[command(
         after_help = "Examples:\n  tidelog group reset-offsets billing --topic orders --to earliest\n  \
                       tidelog group reset-offsets billing --topic orders:0,2 --to -100 --execute\n  \
@@ -53,26 +53,26 @@ enum Command {
                       tidelog group reset-offsets billing-new --to-group billing --execute"
     )]
     ResetOffsets(ResetOffsets),
-    /// Forget what a group has committed for topics or partitions that its members do not read
+    /// Delete a group's committed offsets for topics or partitions that its members do not consume
     #[command(
         name = "delete-offsets",
         after_help = "Example:\n  tidelog group delete-offsets billing --topic orders:0,1"
     )]
     DeleteOffsets {
         group: String,
-        /// TOPIC or TOPIC:PARTITION,...; may be given several times
+        /// TOPIC or TOPIC:PARTITION,... Can be repeated
         #[arg(long, required = true, value_parser = places)]
         topic: Vec<Places>,
     },
-    /// Show what a group is set to
+    /// Show a group's settings
     #[command(after_help = "Example:\n  tidelog group settings billing --all")]
     Settings {
         group: String,
-        /// Also what is left at its default
+        /// Include settings that have their default value
         #[arg(long)]
         all: bool,
     },
-    /// Change settings of a group
+    /// Change a group's settings
     #[command(
         after_help = "Example:\n  tidelog group alter billing --set consumer.session.timeout.ms=30000"
     )]
@@ -119,7 +119,7 @@ async fn list(admin: &Admin, json: bool) -> Result<()> {
     fail_if_incomplete(gap.iter().map(ToString::to_string))
 }
 
-/// Ends a command whose output lacks something with an error, so that scripts notice.
+/// Fails a command whose output is incomplete, so that scripts notice.
 pub(crate) fn fail_if_incomplete(reasons: impl IntoIterator<Item = String>) -> Result<()> {
     let reasons: Vec<String> = reasons.into_iter().collect();
     if !reasons.is_empty() {
@@ -181,8 +181,8 @@ async fn delete_offsets(admin: &Admin, group: &str, of: &[Places], json: bool) -
     let places: Vec<TopicPartition> = committed.keys().filter(wanted).cloned().collect();
     if places.is_empty() {
         bail!(
-            "group {group:?} has committed nothing there; `tidelog group describe {group}` shows \
-             what it has"
+            "group {group:?} has no committed offsets for these partitions; `tidelog group \
+             describe {group}` shows its offsets"
         );
     }
     let deleted = admin.delete_group_offsets(group, &places).await;
@@ -202,11 +202,14 @@ async fn delete_offsets(admin: &Admin, group: &str, of: &[Places], json: bool) -
     Ok(())
 }
 
-/// Share groups forget whole topics.
+/// Share group offsets can only be deleted for whole topics.
 async fn delete_queue_offsets(admin: &Admin, group: &str, of: &[Places], json: bool) -> Result<()> {
     if let Some(places) = of.iter().find(|places| places.partitions.is_some()) {
         let topic = &places.topic;
-        bail!("{group:?} is a queue, which forgets whole topics only: give --topic {topic}");
+        bail!(
+            "{group:?} is a queue, whose offsets can only be deleted for whole topics: use \
+             --topic {topic}"
+        );
     }
     let progress = admin.share_group_progress(group).await?;
     let begun = progress
@@ -215,8 +218,8 @@ async fn delete_queue_offsets(admin: &Admin, group: &str, of: &[Places], json: b
     let topics: BTreeSet<String> = begun.map(|place| place.topic.to_string()).collect();
     if topics.is_empty() {
         bail!(
-            "queue {group:?} has not begun with any of these; `tidelog queue describe {group}` \
-             shows what it reads"
+            "queue {group:?} has no offsets for these topics; `tidelog queue describe {group}` \
+             shows its topics"
         );
     }
     let topics: Vec<String> = topics.into_iter().collect();
@@ -240,7 +243,7 @@ fn explain(error: Error, group: &str) -> anyhow::Error {
             "group {group:?} has members; stop them first (`tidelog group describe {group}` shows them)"
         ),
         Some(ErrorCode::GROUP_ID_NOT_FOUND) => anyhow::anyhow!(
-            "group {group:?} does not exist; `tidelog group list` shows those that do"
+            "group {group:?} does not exist; `tidelog group list` shows the existing groups"
         ),
         _ => error.into(),
     }

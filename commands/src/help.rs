@@ -1,5 +1,5 @@
-//! How help reads: what a command does, examples, its own arguments, and last the options that many
-//! commands share.
+//! The layout of help: description, examples, the command's own arguments, and finally the shared
+//! options.
 
 use crate::names::Names;
 use crate::synonyms;
@@ -7,16 +7,16 @@ use clap::Command;
 
 /// The heading of the options that commands share.
 pub const SHARED: &str = "Shared options";
-/// That of the options for TLS and logins. All commands that talk to a cluster take them, and only
-/// `profile` shows them in its help.
-pub const LOGINS: &str = "Encryption and logins";
+/// The heading of the TLS and authentication options. All commands that talk to a cluster accept
+/// them, but only `profile` shows them in its help.
+pub const LOGINS: &str = "Encryption and authentication";
 
-/// Commands have their examples in `after_help`.
+/// Commands keep their examples in `after_help`.
 const TEMPLATE: &str = "{about}{after-help}\n\n{usage-heading} {usage}\n\n{all-args}";
 /// Longer lines are hard to read on any terminal.
 const WIDTH_MAX: usize = 100;
 
-/// The command and all within it, with their help in this order.
+/// Applies this layout to the command and all its subcommands.
 pub fn arrange(root: Command) -> Command {
     let root = in_order(synonyms::accept(root));
     root.mut_subcommands(|command| {

@@ -4,7 +4,7 @@ use anyhow::{Context, Result};
 use std::future::pending;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// While it lives, what it listens for does not end the process.
+/// While this value exists, the signals it listens for do not terminate the process.
 pub struct Interrupts {
     interrupt: Signal,
     terminate: Option<Signal>,
@@ -22,7 +22,7 @@ impl Interrupts {
         })
     }
 
-    /// Ctrl-C alone.
+    /// Listens for Ctrl-C only.
     pub fn of_keyboard() -> Result<Interrupts> {
         Ok(Interrupts {
             interrupt: listen(SignalKind::interrupt())?,

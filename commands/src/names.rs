@@ -1,5 +1,5 @@
-//! Things of a cluster that commands take by name: what such an argument is called in help, and
-//! which names there are, for completion.
+//! Arguments that name cluster resources: their default help text, and the existing names for
+//! completion.
 
 use anyhow::{Result, bail};
 use clap::Arg;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use tidelog_client::{Admin, ClientConfig, RetryPolicy};
 use tokio::time::timeout;
 
-/// Longer nobody wants to look at a cursor that does not move.
+/// Completion blocks the shell, so give up quickly.
 const PATIENCE: Duration = Duration::from_millis(800);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -19,9 +19,9 @@ pub enum Names {
 }
 
 impl Names {
-    /// What an argument names. `command` is the first word after `tidelog`.
+    /// The kind of resource that an argument names. `command` is the first word after `tidelog`.
     pub fn of(command: &str, argument: &Arg) -> Option<Names> {
-        // These need no cluster: their words mean something else.
+        // These commands do not talk to a cluster, so their arguments are not resource names.
         if ["start", "dev", "health", "log", "config"].contains(&command) {
             return None;
         }
@@ -40,26 +40,26 @@ impl Names {
         }
     }
 
-    /// Says what the argument is, where its command says nothing.
+    /// The default help text for an argument that has none.
     pub fn help(self) -> &'static str {
         match self {
-            Names::Topics => "The topic's name",
-            Names::Groups => "The group's id",
-            Names::Brokers => "The broker's id",
-            Names::Users => "The user's name",
+            Names::Topics => "Topic name",
+            Names::Groups => "Group id",
+            Names::Brokers => "Broker id",
+            Names::Users => "User name",
         }
     }
 
-    /// Those that the cluster has, if it says so at once.
+    /// Lists the existing names, with a short timeout and no retries.
     ///
     /// # Errors
-    /// When it cannot be reached.
+    /// Fails if the cluster cannot be reached in time.
     pub async fn list(self, mut client: ClientConfig) -> Result<Vec<String>> {
         client.retry = RetryPolicy::never();
         client.wait_hook = None;
         match timeout(PATIENCE, self.ask(client)).await {
             Ok(listed) => listed,
-            Err(_) => bail!("the cluster is slow"),
+            Err(_) => bail!("timed out listing names from the cluster"),
         }
     }
 

@@ -1,5 +1,5 @@
-//! What the commands that talk to a cluster share: where it is, how to print, what to tell when it
-//! fails.
+//! Shared by all commands that talk to a cluster: connection options, output formatting and error
+//! hints.
 
 use crate::acl;
 use crate::help::SHARED;
@@ -16,27 +16,27 @@ use std::io::{self, Write};
 use std::time::Duration;
 use tidelog_client::{Admin, ClientConfig};
 
-/// Where `tidelog dev` starts a cluster.
+/// The address of the cluster that `tidelog dev` starts.
 const BOOTSTRAP: &str = "127.0.0.1:9092";
-/// Where brokers listen unless they are told otherwise.
+/// The default broker port.
 const PORT: u16 = 9092;
 
-/// Which cluster, and how to print what it says.
+/// Connection and output options.
 #[derive(Debug, Clone, Default, Args)]
 pub struct Target {
-    /// Brokers to start from, as HOST[:PORT],...; the port is 9092 unless it is given. Without this
-    /// those of the profile, else of TIDELOG_BOOTSTRAP, else 127.0.0.1
+    /// Bootstrap brokers as HOST[:PORT],...; the port defaults to 9092. Defaults to the profile's
+    /// brokers, then TIDELOG_BOOTSTRAP, then 127.0.0.1
     #[arg(long, short, global = true, value_name = "ADDRESSES", value_parser = addresses, help_heading = SHARED)]
     bootstrap: Option<String>,
-    /// A cluster by its name in the file of profiles, with its addresses, TLS and SASL; without it
-    /// that of TIDELOG_PROFILE. The file is TIDELOG_PROFILES or ~/.config/tidelog/profiles.toml.
-    /// `tidelog profile add --help` has options for TLS and logins, which this command takes, too
+    /// Connection profile with addresses, TLS and SASL settings; defaults to TIDELOG_PROFILE.
+    /// Profiles are read from TIDELOG_PROFILES or ~/.config/tidelog/profiles.toml. This command
+    /// also accepts the TLS and authentication options listed by `tidelog profile add --help`
     #[arg(long, global = true, value_name = "NAME", help_heading = SHARED)]
     profile: Option<String>,
-    /// How to print
+    /// Output format
     #[arg(long, global = true, value_enum, default_value = "text", help_heading = SHARED)]
     output: Output,
-    /// The same as --output json
+    /// Same as --output json
     #[arg(long, global = true, conflicts_with = "output", help_heading = SHARED)]
     json: bool,
     #[command(flatten)]
@@ -45,23 +45,23 @@ pub struct Target {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
 pub enum Output {
-    /// For people
+    /// Human-readable text
     #[default]
     Text,
-    /// One JSON object a line
+    /// One JSON object per line
     Json,
 }
 
-/// Addresses of brokers, each with its port.
+/// Validates broker addresses and adds the default port where it is missing.
 ///
 /// # Errors
-/// When one is none, with what to write instead.
+/// Returns a message with the expected format if an address is invalid.
 pub fn addresses(text: &str) -> Result<String, String> {
     let check = |text: &str| ClientConfig::new(text).check();
     let with_port = |address: &str| {
         let address = address.trim();
         let completed = format!("{address}:{PORT}");
-        // A number alone is a port without a host.
+        // A bare number is a port without a host.
         let is_host = address.parse::<u16>().is_err() && check(address).is_err();
         if is_host && check(&completed).is_ok() {
             completed
@@ -78,19 +78,19 @@ pub fn addresses(text: &str) -> Result<String, String> {
 }
 
 impl Target {
-    /// How to reach the cluster.
+    /// Builds the client configuration for the cluster.
     ///
     /// # Errors
-    /// When the profile or the addresses cannot be used.
+    /// Fails if the profile or the addresses are invalid.
     pub fn client(&self) -> Result<ClientConfig> {
         let var = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
         let from_environment = var("TIDELOG_BOOTSTRAP");
         let name = self.profile.clone().or_else(|| var("TIDELOG_PROFILE"));
-        // Addresses without a profile mean a cluster that the default profile does not describe.
+        // Explicit addresses without a profile refer to a cluster other than the default profile's.
         let addressed = self.bootstrap.is_some() || from_environment.is_some();
         let foreign = self.login.foreign()?;
         if foreign.is_some() && self.profile.is_some() {
-            bail!("--profile and --command-config both say how to connect; give one of them");
+            bail!("--profile and --command-config both configure the connection; use only one");
         }
         let is_chosen = foreign.is_some() || self.profile.is_some();
         let profile = match foreign {
@@ -111,7 +111,8 @@ impl Target {
         let bootstrap = self.bootstrap.clone().or(chosen);
         let bootstrap = addresses(&bootstrap.unwrap_or_else(|| BOOTSTRAP.to_owned()));
         let bootstrap = bootstrap.map_err(Error::msg)?;
-        // A misspelled name is told soon; news of a new topic takes milliseconds.
+        // Report a misspelled topic quickly; metadata for a new topic propagates within
+        // milliseconds.
         let client = ClientConfig::new(&bootstrap)
             .with_client_id("tidelog-cli")
             .with_unknown_topic_timeout(Duration::from_secs(1));
@@ -120,7 +121,7 @@ impl Target {
         Ok(client.with_wait_hook(hook))
     }
 
-    /// Takes the value of one of its options from a command line that is being typed.
+    /// Sets an option from a partial command line, for completion.
     pub fn set(&mut self, option: &str, value: &str) {
         match option {
             "bootstrap" => self.bootstrap = Some(value.to_owned()),
@@ -129,7 +130,7 @@ impl Target {
         }
     }
 
-    /// Notes one of its options that have no value, from a command line that is being typed.
+    /// Sets a flag from a partial command line, for completion.
     pub fn set_flag(&mut self, option: &str) {
         self.login.set_flag(option);
     }
@@ -138,10 +139,10 @@ impl Target {
         self.json || self.output == Output::Json
     }
 
-    /// Runs a command against the cluster to its end; it is told whether to print JSON.
+    /// Runs `command` to completion with an admin client and whether to print JSON.
     ///
     /// # Errors
-    /// The command's, with what can be done about it.
+    /// Returns the command's error with a suggested remedy.
     pub fn administer(&self, command: impl AsyncFnOnce(&Admin, bool) -> Result<()>) -> Result<()> {
         run(async {
             let admin = Admin::new(self.client()?).await?;
@@ -153,7 +154,7 @@ impl Target {
     }
 }
 
-/// Runs a command to its end. A reader of a pipe that had enough is no failure.
+/// Runs a command to completion. A closed output pipe is not an error.
 pub fn run(command: impl Future<Output = Result<()>>) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
@@ -161,7 +162,7 @@ pub fn run(command: impl Future<Output = Result<()>>) -> Result<()> {
         .build()
         .context("start the runtime")?;
     let done = runtime.block_on(command);
-    // A thread may still wait for a line from a terminal.
+    // A thread may still be blocked reading from the terminal.
     runtime.shutdown_background();
     match done {
         Err(error) if is_closed_pipe(&error) => Ok(()),
@@ -175,7 +176,7 @@ pub fn is_closed_pipe(error: &Error) -> bool {
     causes.any(|e| e.kind() == io::ErrorKind::BrokenPipe)
 }
 
-/// Adds what can be done about it, where that is known.
+/// Appends a suggested remedy to the error, if one is known.
 pub fn with_remedy(error: Error) -> Error {
     use tidelog_client::{Error as Client, ErrorCode};
     let client = error.downcast_ref::<Client>();
@@ -187,42 +188,48 @@ pub fn with_remedy(error: Error) -> Error {
     }
     let remedy = match client {
         Some(Client::NoBroker { .. }) => {
-            "is it running? `tidelog dev` starts a cluster here, --bootstrap names another"
+            "is the cluster running? `tidelog dev` starts a local cluster, and --bootstrap \
+             selects another"
                 .to_owned()
         }
         Some(Client::UnknownTopic { topic }) => format!(
-            "`tidelog topic list` shows those that do, `tidelog topic create {topic}` makes it"
+            "`tidelog topic list` shows the existing topics, and `tidelog topic create \
+             {topic}` creates this one"
         ),
         Some(Client::Broker { code, .. }) if *code == ErrorCode::OFFSET_OUT_OF_RANGE => {
-            "`tidelog topic describe` shows the offsets that are kept".to_owned()
+            "`tidelog topic describe` shows the available offsets".to_owned()
         }
         Some(Client::Broker { code, .. }) if *code == ErrorCode::SECURITY_DISABLED => {
-            "the brokers ask rules once authorizer.class.name is set, and super.users with it"
+            "to enable authorization, set authorizer.class.name and super.users on the brokers"
                 .to_owned()
         }
         Some(Client::Broker { code, .. }) if *code == ErrorCode::TRANSACTIONAL_ID_NOT_FOUND => {
-            "`tidelog txn list` shows those that are known".to_owned()
+            "`tidelog txn list` shows the known transactional ids".to_owned()
         }
         Some(Client::Broker { code, .. }) if *code == ErrorCode::BROKER_ID_NOT_REGISTERED => {
-            "`tidelog broker list` shows those that are there".to_owned()
+            "`tidelog broker list` shows the live brokers".to_owned()
         }
         Some(Client::RecordTooLarge { bytes, limit, .. }) => {
             return Error::msg(format!(
-                "a record of {bytes} bytes; this command takes at most {limit}"
+                "a record of {bytes} bytes exceeds this command's limit of {limit}"
             ));
         }
         Some(refused) => match refused.record_limit() {
             Some(limit) => {
                 let (topic, setting, bytes) = (limit.topic, limit.setting, limit.bytes);
-                let remedy =
-                    format!("`tidelog topic alter {topic} --config {setting}={bytes}` lets it in");
+                let remedy = format!(
+                    "`tidelog topic alter {topic} --config {setting}={bytes}` raises the \
+                         limit"
+                );
                 match refused {
-                    // It has the numbers.
+                    // The broker's message includes the sizes.
                     Client::Broker {
                         message: Some(said),
                         ..
                     } if !said.is_empty() => {
-                        return Error::msg(format!("topic {topic:?} refuses it: {said}; {remedy}"));
+                        return Error::msg(format!(
+                            "topic {topic:?} rejected the record: {said}; {remedy}"
+                        ));
                     }
                     _ => remedy,
                 }
@@ -234,7 +241,7 @@ pub fn with_remedy(error: Error) -> Error {
     Error::msg(format!("{error:#}; {remedy}"))
 }
 
-/// Rows under a header, each column as wide as its widest cell; numbers to the right.
+/// A table whose columns are as wide as their widest cell. Numeric columns are right-aligned.
 pub struct Table {
     rows: Vec<Vec<String>>,
 }
@@ -304,11 +311,11 @@ pub fn topic_id(id: &[u8; 16]) -> String {
 pub fn name_value(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
-        _ => Err("give NAME=VALUE".to_owned()),
+        _ => Err("expected NAME=VALUE".to_owned()),
     }
 }
 
-/// Replaces `\n`, `\t`, `\r`, `\0`, `\\` and `\xHH` by what they stand for.
+/// Replaces the escapes `\n`, `\t`, `\r`, `\0`, `\\` and `\xHH` with their bytes.
 pub fn unescape(text: &str) -> Result<Vec<u8>, String> {
     let mut out = Vec::with_capacity(text.len());
     let mut rest = text.bytes();
@@ -328,11 +335,13 @@ pub fn unescape(text: &str) -> Result<Vec<u8>, String> {
                 let digit = |d: Option<char>| d.and_then(|d| d.to_digit(16));
                 match digits.map(digit) {
                     [Some(high), Some(low)] => (high * 16 + low) as u8,
-                    _ => return Err("\\x takes two hexadecimal digits".to_owned()),
+                    _ => return Err("\\x must be followed by two hexadecimal digits".to_owned()),
                 }
             }
-            Some(other) => return Err(format!("\\{} stands for nothing", char::from(other))),
-            None => return Err("it ends with a single \\; write \\\\".to_owned()),
+            Some(other) => return Err(format!("unknown escape \\{}", char::from(other))),
+            None => {
+                return Err("the text ends with a single \\; write \\\\ for a backslash".to_owned());
+            }
         });
     }
     Ok(out)

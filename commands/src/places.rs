@@ -1,5 +1,5 @@
-//! Partitions as they are named on the command line, `TOPIC` or `TOPIC:PARTITION,...`, where the
-//! topic may be a [`pattern`]; and places in them ([`position`]).
+//! Selects partitions on the command line as `TOPIC` or `TOPIC:PARTITION,...`, where the topic may
+//! be a [`pattern`], and positions within them ([`position`]).
 
 pub mod pattern;
 
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use tidelog_client::{Admin, Error, TopicInfo, TopicPartition};
 pub use tidelog_groups::position;
 
-/// A topic or a pattern of several, and some of the partitions unless all are meant.
+/// A topic or topic pattern, optionally restricted to some partitions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Places {
     pub topic: String,
@@ -30,7 +30,7 @@ pub fn places(text: &str) -> Result<Places, String> {
     let numbers: Option<Vec<i32>> = numbers.collect();
     Ok(Places {
         topic: topic.to_owned(),
-        partitions: Some(numbers.ok_or("give TOPIC:PARTITION,...")?),
+        partitions: Some(numbers.ok_or("expected TOPIC:PARTITION,...")?),
     })
 }
 
@@ -42,25 +42,24 @@ impl Places {
     }
 }
 
-/// The partitions that are meant, in order. A pattern leaves out the topics that the cluster has
-/// made for itself.
+/// The selected partitions, in order. Patterns do not match internal topics.
 ///
 /// # Errors
-/// When a topic or a partition of it does not exist, or no topic matches a pattern.
+/// Fails if a topic or partition does not exist, or if no topic matches a pattern.
 pub async fn find(admin: &Admin, of: &[Places]) -> Result<BTreeSet<TopicPartition>> {
     let mut all = BTreeSet::new();
     for places in of {
         let topics = places.topics(admin).await?;
         if topics.is_empty() {
             let pattern = &places.topic;
-            bail!("no topic matches {pattern:?}; `tidelog topic list` shows those there are");
+            bail!("no topic matches {pattern:?}; `tidelog topic list` shows the existing topics");
         }
         for info in topics {
             let there = places.partitions_of(&info);
             let mut wanted = places.partitions.iter().flatten();
             if let Some(beyond) = wanted.find(|p| !there.contains(p)) {
                 let (topic, count) = (&info.name, info.partitions.len());
-                bail!("topic {topic:?} has no partition {beyond}; it has {count}, counted from 0");
+                bail!("topic {topic:?} has no partition {beyond}; it has {count}, numbered from 0");
             }
             all.extend(there.iter().map(|&p| TopicPartition::new(&*info.name, p)));
         }
@@ -68,10 +67,10 @@ pub async fn find(admin: &Admin, of: &[Places]) -> Result<BTreeSet<TopicPartitio
     Ok(all)
 }
 
-/// Those of the partitions that are meant that exist now, with the ids of their topics.
+/// The selected partitions that currently exist, with their topic ids.
 ///
 /// # Errors
-/// When the cluster does not say.
+/// Fails if the metadata cannot be fetched.
 pub async fn find_existing(admin: &Admin, of: &[Places]) -> Result<Existing> {
     let mut all = Existing::new();
     for places in of {
@@ -87,11 +86,11 @@ pub async fn find_existing(admin: &Admin, of: &[Places]) -> Result<Existing> {
     Ok(all)
 }
 
-/// Partitions with the ids of their topics, which are all zero where brokers are too old for them.
+/// Partitions with their topic ids, which are all zero if the brokers predate topic ids.
 pub type Existing = BTreeMap<TopicPartition, [u8; 16]>;
 
 impl Places {
-    /// The topic, or those that match the pattern.
+    /// The named topic, or the topics that match the pattern.
     async fn topics(&self, admin: &Admin) -> Result<Vec<Arc<TopicInfo>>, Error> {
         let Places { topic, .. } = self;
         if !pattern::is_pattern(topic) {
@@ -102,7 +101,7 @@ impl Places {
         Ok(fitting.collect())
     }
 
-    /// Those of its partitions that are meant.
+    /// The selected partitions of a topic.
     fn partitions_of(&self, info: &TopicInfo) -> Vec<i32> {
         let there = info.partitions.iter().map(|partition| partition.index);
         let wanted = |p: &i32| self.partitions.as_ref().is_none_or(|some| some.contains(p));

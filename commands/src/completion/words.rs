@@ -1,4 +1,4 @@
-//! What may stand at the end of a command line that is being typed.
+//! Computes completion candidates for a partial command line.
 
 use crate::arguments;
 use crate::help;
@@ -8,32 +8,32 @@ use clap::builder::{StyledStr, ValueHint};
 use clap::{Arg, Command};
 use clap_complete::Shell;
 
-/// One word that may stand there.
+/// One completion candidate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Word {
     pub text: String,
-    /// Shown beside it where the shell can.
+    /// A description, for shells that can show one.
     pub help: String,
 }
 
-/// What belongs there.
+/// The kind of value expected at the cursor.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Expected {
-    /// These, as far as they begin with what is typed.
+    /// Fixed candidates that start with the typed prefix.
     Words(Vec<Word>),
-    /// A name of the cluster, after `head`.
+    /// A resource name from the cluster, to be appended to `head`.
     Names {
         names: Names,
         head: String,
         begun: String,
     },
-    /// The name of a file, which shells know better.
+    /// A file name, which the shell completes itself.
     File,
 }
 
 /// A command line up to the cursor.
 pub(super) struct Line<'a> {
-    /// The word that is being typed, without quotes.
+    /// The word being typed, without quotes.
     pub current: String,
     pub target: Target,
     pub expected: Expected,
@@ -43,7 +43,7 @@ pub(super) struct Line<'a> {
 }
 
 impl<'a> Line<'a> {
-    /// `root` is built, so that every command has the shared options.
+    /// `root` must be built, so that every command has the shared options.
     pub(super) fn read(root: &'a Command, line: &str) -> Line<'a> {
         let mut words = split(line);
         let current = words.pop().unwrap_or_default();
@@ -82,12 +82,12 @@ impl<'a> Line<'a> {
         command.find_subcommand(word).filter(|_| positionals == 0)
     }
 
-    /// Notes where the cluster is.
+    /// Records connection options, which are needed to list names from the cluster.
     fn take_value(&mut self, option: &Arg, value: &str) {
         self.target.set(option.get_id().as_str(), value);
     }
 
-    /// The option that the next word is the value of, if it has none yet.
+    /// Parses an option. Returns it if its value is in the next word.
     fn take_option(&mut self, word: &str) -> Option<&'a Arg> {
         if let Some(long) = word.strip_prefix("--") {
             let (name, value) = match long.split_once('=') {
@@ -156,7 +156,7 @@ impl<'a> Line<'a> {
             (command.get_name().to_owned(), help)
         });
         let subcommands = fitting("", &self.current, subcommands);
-        // The last one may take all the others.
+        // The last positional argument may take multiple values.
         let places: Vec<&Arg> = self.command.get_positionals().collect();
         let last = places
             .last()
@@ -177,7 +177,7 @@ impl<'a> Line<'a> {
             });
             return Expected::Words(fitting(head, begun, possible));
         }
-        // A name such as none|gzip|zstd lists the values.
+        // A value name such as `none|gzip|zstd` lists the possible values.
         let named = argument.get_value_names().and_then(<[_]>::first);
         if let Some(named) = named.filter(|named| named.contains('|')) {
             let values = named
@@ -185,10 +185,10 @@ impl<'a> Line<'a> {
                 .map(|value| (value.to_owned(), String::new()));
             return Expected::Words(fitting(head, begun, values));
         }
-        // A new topic has a name that is not there yet.
+        // A topic being created has a new name, so do not offer existing ones.
         let new = self.command.get_name() == "create";
         if let Some(names) = Names::of(&self.first, argument).filter(|_| !new) {
-            // Several may stand there, with commas between them.
+            // The value may be a comma-separated list.
             let at = begun.rfind(',').map_or(0, |comma| comma + 1);
             return Expected::Names {
                 names,
@@ -212,7 +212,7 @@ fn first_line(help: Option<&StyledStr>) -> String {
     help.lines().next().unwrap_or_default().to_owned()
 }
 
-/// Those of the words that begin so, each after `head`.
+/// The candidates that start with `prefix`, each appended to `head`.
 pub(super) fn fitting(
     head: &str,
     begun: &str,
@@ -226,7 +226,7 @@ pub(super) fn fitting(
     fitting.collect()
 }
 
-/// The words of a line as a shell takes them; the last one is empty after a space.
+/// Splits a line into words as a shell does. The last word is empty after a trailing space.
 fn split(line: &str) -> Vec<String> {
     let mut words = vec![String::new()];
     let mut quote = None;
@@ -260,13 +260,13 @@ fn split(line: &str) -> Vec<String> {
     words
 }
 
-/// A word as the shell's script takes it. `current` is what it stands for.
+/// Formats a candidate for the shell's completion script. `current` is the word it replaces.
 pub(super) fn show(word: &Word, shell: Shell, current: &str) -> String {
     let Word { text, help } = word;
     match shell {
         Shell::Fish | Shell::Elvish => format!("{text}\t{help}"),
         Shell::PowerShell => {
-            // A comma makes a list there.
+            // An unquoted comma creates an array in PowerShell.
             let is_plain = |c: char| c.is_alphanumeric() || "-_./:=+".contains(c);
             if text.chars().all(is_plain) {
                 format!("{text}\t{help}")
@@ -276,14 +276,14 @@ pub(super) fn show(word: &Word, shell: Shell, current: &str) -> String {
         }
         Shell::Zsh => {
             let text = text.replace('\\', "\\\\").replace(':', "\\:");
-            // Without a description there is to be no mark of one.
+            // Omit the separator if there is no description.
             if help.is_empty() {
                 text
             } else {
                 format!("{text}:{help}")
             }
         }
-        // Bash begins a new word after these, and keeps what is before.
+        // Bash starts a new word after `:` and `=`, and keeps the text before.
         _ => {
             let kept = current.rfind([':', '=']).map_or(0, |at| at + 1);
             let text = text.get(kept..).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Where reading begins and ends in each partition.
+//! The start and end offsets for consuming each partition.
 
 use crate::date_time::now_ms;
 use crate::places::position::Position;
@@ -9,21 +9,21 @@ use tidelog_client::{Consumer, StartPosition, TopicPartition};
 pub use tidelog_groups::Offsets;
 pub use tidelog_groups::position::find;
 
-/// How far to read, and how far it has come.
+/// The offsets at which to stop, and the progress towards them.
 #[derive(Debug, Default)]
 pub struct Ends {
     until: Option<Position>,
-    /// New records are waited for.
+    /// Whether to wait for new records.
     follow: bool,
-    /// Partitions that are not here have no end.
+    /// End offsets. A partition without an entry is read indefinitely.
     at: Offsets,
     next: Offsets,
-    /// A time yet to come, in milliseconds since 1970, at which the ends are looked up.
+    /// A future time, in milliseconds since the Unix epoch, at which the end offsets are resolved.
     coming_ms: Option<i64>,
 }
 
 impl Ends {
-    /// At `until`, and unless new records are waited for not after what is there now.
+    /// Stops at `until` and, without `follow`, no later than the current end of each partition.
     pub fn new(until: Option<Position>, follow: bool) -> Ends {
         let coming_ms = match until {
             Some(Position::At(StartPosition::Timestamp(ms))) if follow && ms > now_ms() => Some(ms),
@@ -37,7 +37,7 @@ impl Ends {
         }
     }
 
-    /// Looks up those of `places`.
+    /// Resolves the end offsets of `partitions`.
     pub async fn find(&mut self, consumer: &Consumer, places: &[TopicPartition]) -> Result<()> {
         if let Some(until) = self.until.filter(|_| self.coming_ms.is_none()) {
             self.at.extend(find(consumer, places, until).await?);
@@ -52,7 +52,7 @@ impl Ends {
         Ok(())
     }
 
-    /// Waits until the ends can be looked up that depend on a time.
+    /// Waits until the future `until` time has come; never completes without one.
     pub async fn due(&self) {
         match self.coming_ms {
             Some(ms) => {
@@ -63,7 +63,7 @@ impl Ends {
         }
     }
 
-    /// Looks up the ends once they are [`Ends::due`].
+    /// Resolves the end offsets once they are [`Ends::due`].
     pub async fn look_up(&mut self, consumer: &Consumer, places: &[TopicPartition]) -> Result<()> {
         self.coming_ms = None;
         self.find(consumer, places).await
@@ -74,13 +74,13 @@ impl Ends {
         self.at.get(place).copied()
     }
 
-    /// Of the partition that ends last.
+    /// The partition with the highest end offset.
     pub fn last(&self) -> Option<(&TopicPartition, i64)> {
         let ends = self.at.iter().map(|(place, &end)| (place, end));
         ends.max_by_key(|&(_, end)| end)
     }
 
-    /// Everything before `next` is dealt with.
+    /// Records that all offsets before `next` have been processed.
     pub fn note(&mut self, place: TopicPartition, next: i64) {
         self.next.insert(place, next);
     }
@@ -90,7 +90,7 @@ impl Ends {
         next.is_some_and(|next| self.at.get(place).is_some_and(|end| next >= end))
     }
 
-    /// Where to go on in each partition of which something is known.
+    /// The next offset to read in each partition with known progress.
     pub fn next(&self) -> &Offsets {
         &self.next
     }
@@ -108,12 +108,15 @@ mod tests {
             ..Ends::default()
         };
         assert_eq!(ends.last(), Some((&place(1), 7)));
-        assert!(!ends.is_reached(&place(0)), "nothing is known yet");
+        assert!(!ends.is_reached(&place(0)), "no progress is recorded yet");
         ends.note(place(0), 4);
         assert!(!ends.is_reached(&place(0)));
         ends.note(place(0), 5);
         assert!(ends.is_reached(&place(0)));
         ends.note(place(2), 100);
-        assert!(!ends.is_reached(&place(2)), "it has no end");
+        assert!(
+            !ends.is_reached(&place(2)),
+            "the partition has no end offset"
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! How a record is printed: pieces of text and parts of the record, or JSON.
+//! Formats a record from a template of literal text and record fields, or as JSON.
 
 use crate::color;
 use crate::date_time::rfc3339;
@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 use std::io::Write;
 use tidelog_client::ConsumerRecord;
 
-/// Parsed from what `--format` takes.
+/// A parsed `--format` template.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Format(Vec<Piece>);
 
@@ -30,12 +30,12 @@ enum Piece {
     Headers,
 }
 
-/// How to write what others wrote.
+/// Options for printing record data, which is untrusted.
 #[derive(Debug, Clone, Copy)]
 pub struct Style<'a> {
-    /// For a key, a value or a header's value that is null.
+    /// The text printed for a null key, value or header value.
     pub null: &'a str,
-    /// Control characters are escaped, so that records cannot steer the terminal.
+    /// Whether to escape control characters, so that records cannot control the terminal.
     pub on_terminal: bool,
 }
 
@@ -58,8 +58,12 @@ pub fn format(text: &str) -> Result<Format, String> {
             Some('d') => Piece::Time,
             Some('h') => Piece::Headers,
             Some('%') => Piece::Text(b"%".to_vec()),
-            Some(other) => return Err(format!("%{other} stands for nothing; see --help")),
-            None => return Err("it ends with a single %; write %%".to_owned()),
+            Some(other) => return Err(format!("unknown placeholder %{other}; see --help")),
+            None => {
+                return Err(
+                    "the format ends with a single %; write %% for a percent sign".to_owned(),
+                );
+            }
         });
         rest = after.as_str();
     }
@@ -69,7 +73,7 @@ pub fn format(text: &str) -> Result<Format, String> {
 }
 
 impl Format {
-    /// What `--long` stands for: `TIME TOPIC-PARTITION OFFSET key=… headers=[…] value=…`.
+    /// The format of `--long`: `TIME TOPIC-PARTITION OFFSET key=… headers=[…] value=…`.
     pub fn long() -> Format {
         let text = |text: &str| Piece::Text(text.as_bytes().to_vec());
         Format(vec![
@@ -109,7 +113,7 @@ impl Format {
                 Piece::TimeMs => write!(out, "{}", record.timestamp_ms)?,
                 Piece::Time => match rfc3339(record.timestamp_ms) {
                     Some(time) if record.timestamp_ms >= 0 => out.write_all(time.as_bytes())?,
-                    // The oldest records have no time, which is written as -1.
+                    // Records in the oldest format have no timestamp, which is printed as -1.
                     _ => write!(out, "{}", record.timestamp_ms)?,
                 },
                 Piece::Headers => style.write_headers(out, record)?,
@@ -119,7 +123,7 @@ impl Format {
     }
 }
 
-/// In bytes; -1 for null, as in Kafka's own format of records.
+/// Writes the length in bytes, or -1 for null as in Kafka's record format.
 fn write_length(out: &mut impl Write, of: Option<&[u8]>) -> std::io::Result<()> {
     match of {
         Some(bytes) => write!(out, "{}", bytes.len()),
@@ -161,7 +165,8 @@ impl Style<'_> {
         }
         let mut line = serde_json::to_string(&printed)?;
         if line.contains(char::is_control) {
-            // JSON escapes some control characters only; the others can stand in strings alone.
+            // JSON escapes only some control characters. The others can occur only inside strings,
+            // so escaping them here is safe.
             let escape = |c: char| match c.is_control() {
                 true => format!("\\u{:04x}", u32::from(c)),
                 false => c.to_string(),
@@ -172,7 +177,7 @@ impl Style<'_> {
     }
 }
 
-/// A record as one object, its fields in the order of their names.
+/// A record as a JSON object, with fields in alphabetical order.
 #[derive(Serialize)]
 struct Printed<'a> {
     headers: Vec<PrintedHeader<'a>>,
@@ -199,8 +204,8 @@ struct PrintedHeader<'a> {
     value_base64: Option<String>,
 }
 
-/// `Some(None)` is null; `None` stands for bytes that are no UTF-8, which are printed under their
-/// name with `_base64` behind it.
+/// `Some(None)` is null. `None` means that the bytes are not UTF-8; they are printed in a field
+/// with the suffix `_base64` instead.
 type Text<'a> = Option<Option<&'a str>>;
 
 fn text_or_base64(bytes: Option<&Bytes>) -> (Text<'_>, Option<String>) {
@@ -237,7 +242,7 @@ impl Printed<'_> {
     }
 }
 
-/// The same for one field of an object that is made piece by piece.
+/// Inserts `bytes` into a JSON object as text, as null or, under `{name}_base64`, as Base64.
 pub fn insert_bytes(object: &mut Map<String, Value>, name: &str, bytes: Option<&Bytes>) {
     match bytes.map(|bytes| std::str::from_utf8(bytes).map_err(|_| bytes)) {
         None => object.insert(name.to_owned(), Value::Null),

@@ -1,15 +1,16 @@
-//! Ctrl-C while reading.
+//! Ctrl-C handling for `consume`.
 
 use crate::interrupts::Interrupts;
 use anyhow::Result;
 use tokio::sync::watch;
 
-/// The first Ctrl-C asks to end, and the second ends the process whatever it does: a reader that
-/// takes nothing more from a pipe keeps the first from being seen.
+/// The first Ctrl-C requests a clean stop. The second exits the process, because a write to a full
+/// pipe can block the clean stop.
 pub struct Interrupt(watch::Receiver<bool>);
 
 impl Interrupt {
-    /// Heeds SIGTERM as well if told so: a process that it ends at once leaves no group.
+    /// With `with_term`, also handles SIGTERM, which would otherwise kill the process before it
+    /// leaves its group.
     pub fn listen(with_term: bool) -> Result<Interrupt> {
         let mut interrupts = if with_term {
             Interrupts::new()?
@@ -27,7 +28,7 @@ impl Interrupt {
     }
 
     pub async fn pressed(&self) {
-        // Its sender lives as long as the process.
+        // The sender lives as long as the process.
         let _ = self.0.clone().wait_for(|&pressed| pressed).await;
     }
 }

@@ -1,5 +1,4 @@
-//! Reading as a member of a consumer group: its partitions come and go, and it commits what is
-//! printed.
+//! Consuming as a member of a consumer group: follows rebalances and commits the printed records.
 
 use anyhow::Result;
 use futures_util::future::BoxFuture;
@@ -14,17 +13,18 @@ use tidelog_client::{
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
-/// A process that was killed keeps its partitions from the others for so long.
+/// The partitions of a killed process stay unavailable to other members for this long.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
-/// Members that keep reading while others join give partitions away in a second round, after a
-/// heartbeat or two: nobody is left out before that.
+/// In a cooperative rebalance, members release partitions in a second round after a heartbeat or
+/// two, so an empty assignment is not final before this delay.
 const LEFT_OUT_AFTER: Duration = Duration::from_secs(10);
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// A new group waits for members for three seconds (`group.initial.rebalance.delay.ms`): that is
-/// nothing to tell of.
+/// A new group waits three seconds for members (`group.initial.rebalance.delay.ms`), which should
+/// not trigger a wait notice.
 const JOIN_PATIENCE: Duration = Duration::from_secs(8);
 
-/// A member that shares an assignor with every other client, and commits when told only.
+/// A group configuration that supports every assignor, to be compatible with any other client, and
+/// commits manually.
 pub fn config(group: &str) -> GroupConfig {
     GroupConfig::new(group)
         .with_assignors(Assignor::ALL)
@@ -32,7 +32,7 @@ pub fn config(group: &str) -> GroupConfig {
         .with_auto_commit(None)
 }
 
-/// Tells as other commands do what it waits for, but later.
+/// Prints the same wait notices as other commands, but after a longer delay.
 #[derive(Debug)]
 struct Patient(Arc<dyn WaitHook>);
 
@@ -46,7 +46,7 @@ impl WaitHook for Patient {
     }
 }
 
-/// The same cluster, for a member.
+/// Adapts the client configuration for a group member.
 pub fn client(client: ClientConfig) -> ClientConfig {
     match client.wait_hook.clone() {
         Some(hook) => client.with_wait_hook(Arc::new(Patient(hook))),
@@ -59,7 +59,7 @@ pub struct Member {
     changes: Arc<Notify>,
 }
 
-/// Tells that partitions have come or gone.
+/// Signals changes of the assignment.
 struct Changes(Arc<Notify>);
 
 impl RebalanceHook for Changes {
@@ -78,7 +78,7 @@ impl RebalanceHook for Changes {
 }
 
 impl Member {
-    /// Begins to join the group that `consumer` is configured for.
+    /// Starts joining the group that `consumer` is configured for.
     pub async fn join(consumer: &mut Consumer, topics: Vec<String>) -> Result<Member> {
         let changes = Arc::new(Notify::new());
         consumer.set_rebalance_hook(Changes(changes.clone()));
@@ -87,7 +87,7 @@ impl Member {
         Ok(Member { committer, changes })
     }
 
-    /// Waits until partitions come or go; for ever without a group.
+    /// Waits until the assignment changes; never completes without a group.
     pub async fn changed(member: Option<&Member>) {
         match member {
             Some(member) => member.changes.notified().await,
@@ -95,8 +95,8 @@ impl Member {
         }
     }
 
-    /// Waits until the group has left this member without partitions for a while; for ever without
-    /// a group. To be asked only while there are none.
+    /// Waits until this member has had no partitions for a while; never completes without a group.
+    /// Call only while the assignment is empty.
     pub async fn left_out(member: Option<&Member>) {
         let Some(member) = member else {
             return pending().await;
@@ -104,7 +104,7 @@ impl Member {
         let mut without = Duration::ZERO;
         while without < LEFT_OUT_AFTER {
             sleep(LOOK_EVERY).await;
-            // While the group still waits for others, nobody has anything.
+            // No member has partitions while the group is still waiting for others to join.
             without = match member.committer.generation() {
                 Some(_) => without + LOOK_EVERY,
                 None => Duration::ZERO,
@@ -112,14 +112,14 @@ impl Member {
         }
     }
 
-    /// The group goes on at `next`.
+    /// Commits `next` as the offset at which the group resumes.
     pub async fn commit(&self, place: &TopicPartition, next: i64) -> Result<()> {
         let offsets = BTreeMap::from([(place.clone(), next)]);
         match self.committer.commit(&offsets).await {
             Err(Error::Rebalanced { .. }) => {
                 eprintln!(
-                    "tidelog: {place} went to another member before offset {next} was committed; \
-                     some of its records may be read again"
+                    "tidelog: {place} was reassigned to another member before offset {next} \
+                     was committed; some of its records may be consumed again"
                 );
                 Ok(())
             }

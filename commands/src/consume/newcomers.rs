@@ -1,4 +1,4 @@
-//! Topics and partitions that come to be, or go, while new records are waited for.
+//! Discovers topics and partitions that are created or deleted while following.
 
 use crate::places::{self, Existing, Places};
 use anyhow::Result;
@@ -9,25 +9,25 @@ use tidelog_client::{Admin, ClientConfig, TopicPartition};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
-/// Between two looks at the topics.
+/// Minimum interval between metadata scans.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
-/// Where a look takes long, it is so many times as long until the next one.
+/// After a slow scan, the next one is delayed by this multiple of its duration.
 const PAUSES: u32 = 20;
 
-/// Looks at the topics again and again.
+/// Scans the topic metadata periodically.
 pub struct Newcomers {
     looks: mpsc::Receiver<Existing>,
     known: Known,
 }
 
 impl Newcomers {
-    /// `known` is read already.
+    /// `known` holds the partitions that are already being consumed.
     pub async fn watch(
         client: ClientConfig,
         wanted: Vec<Places>,
         known: BTreeSet<TopicPartition>,
     ) -> Result<Newcomers> {
-        // A topic that is not there is no trouble here.
+        // A missing topic is not an error here.
         let mut client = client.with_unknown_topic_timeout(Duration::ZERO);
         client.wait_hook = None;
         let admin = Admin::new(client).await?;
@@ -37,9 +37,9 @@ impl Newcomers {
             while !sender.is_closed() {
                 sleep(pause).await;
                 let began = Instant::now();
-                // Who reads is told when the cluster is not well.
+                // The consumer reports cluster errors, so they are ignored here.
                 if let Ok(there) = places::find_existing(&admin, &wanted).await {
-                    // The reader may have ended.
+                    // The receiver may be gone.
                     let _ = sender.send(there).await;
                 }
                 pause = LOOK_EVERY.max(began.elapsed() * PAUSES);
@@ -52,7 +52,7 @@ impl Newcomers {
         Ok(Newcomers { looks, known })
     }
 
-    /// Waits for a change; for ever where nobody looks. Dropping the future loses nothing.
+    /// Waits for a change; never completes if discovery is off. Cancel-safe.
     pub async fn next(newcomers: Option<&mut Newcomers>) -> Change {
         let Some(Newcomers { looks, known }) = newcomers else {
             return pending().await;
@@ -66,17 +66,17 @@ impl Newcomers {
         pending().await
     }
 
-    /// These went before they were read.
+    /// Removes partitions that were deleted before they could be consumed.
     pub fn forget(&mut self, places: &BTreeSet<TopicPartition>) {
         self.known.places.retain(|place| !places.contains(place));
     }
 }
 
-/// What two looks differ in.
+/// The difference between two scans.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Change {
     pub new: BTreeSet<TopicPartition>,
-    /// Those of `new` that were there before: a broker had not heard of them, for a while.
+    /// The subset of `new` that existed before and was only missing from a broker's stale metadata.
     pub back: BTreeSet<TopicPartition>,
     pub gone: BTreeSet<TopicPartition>,
 }
@@ -84,17 +84,18 @@ pub struct Change {
 #[derive(Default)]
 struct Known {
     places: BTreeSet<TopicPartition>,
-    /// Those that the last look did not show.
+    /// Partitions that were missing from the last scan.
     missed: BTreeSet<TopicPartition>,
-    /// Of all that were ever there.
+    /// The topic ids of all partitions ever seen.
     ids: Existing,
 }
 
 impl Known {
-    /// Brokers hear of topics one after another: what one look does not show may be there.
+    /// Metadata reaches brokers at different times, so a partition missing from a single scan may
+    /// still exist.
     fn look(&mut self, looked: Existing) -> Change {
         let there: BTreeSet<TopicPartition> = looked.keys().cloned().collect();
-        // One whose name was given to another topic is as new.
+        // A topic that was recreated under the same name counts as new.
         let is_other = |place: &&TopicPartition| {
             let known = self.ids.get(place);
             known.is_some_and(|id| looked.get(place) != Some(id))

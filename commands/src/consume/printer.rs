@@ -1,4 +1,4 @@
-//! Prints records, counts them, and says at the end how it went.
+//! Prints and counts records, and prints a final summary.
 
 use super::format::{Format, Style};
 use super::reader::Ended;
@@ -7,7 +7,7 @@ use anyhow::Result;
 use std::io::{BufWriter, IsTerminal, Write, stderr, stdout};
 use tidelog_client::Fetched;
 
-/// With more partitions than this, a command for each is of no use.
+/// With more partitions than this, the summary does not list a resume command for each.
 const SHOWN_MAX: usize = 4;
 
 pub struct Printer<'a> {
@@ -37,8 +37,8 @@ impl<'a> Printer<'a> {
         self.args.max_records.is_some_and(|max| self.count >= max)
     }
 
-    /// Prints the records before `end`, and leaves none in the buffer. The offset of the first that
-    /// is not printed.
+    /// Prints the records before `end` and flushes the output. Returns the offset of the first
+    /// record not printed.
     pub fn print(&mut self, fetched: &Fetched, end: Option<i64>) -> Result<i64> {
         let mut next = fetched.next_offset;
         for record in &fetched.records {
@@ -58,7 +58,7 @@ impl<'a> Printer<'a> {
         Ok(next)
     }
 
-    /// For a person who watches: how many records there were, and how to go on.
+    /// On a terminal, prints the record count and how to resume.
     pub fn finish(&self, ended: Ended, next: &Offsets) {
         if self.style.on_terminal && stderr().is_terminal() {
             eprintln!("{}", summary(self.count, ended, self.args, next));
@@ -75,13 +75,13 @@ fn summary(count: u64, ended: Ended, args: &Consume, next: &Offsets) -> String {
         return records;
     }
     if let Some(group) = &args.group {
-        return format!("{records}; the next member of group {group:?} goes on from here");
+        return format!("{records}; the next member of group {group:?} resumes from here");
     }
     if next.len() > SHOWN_MAX {
-        return format!("{records}; with --group NAME it goes on where it was stopped");
+        return format!("{records}; use --group NAME to resume where you stopped");
     }
     let follow = if args.follow { " --follow" } else { "" };
-    let mut text = format!("{records}; to go on from here:");
+    let mut text = format!("{records}; to resume from here:");
     for (place, next) in next {
         let (topic, partition) = (&place.topic, place.partition);
         text += "\n  tidelog consume ";
@@ -111,12 +111,12 @@ mod tests {
         };
         let stopped = Ended::Interrupted;
         assert_eq!(said("consume t", Ended::Done, 1), "12 records");
-        let next = "12 records; to go on from here:\n  tidelog consume t --partition 0 --offset 7";
+        let next = "12 records; to resume from here:\n  tidelog consume t --partition 0 --offset 7";
         assert_eq!(said("consume t", stopped, 1), next);
         let two = said("consume t -f", stopped, 2);
         assert!(two.ends_with("--partition 1 --offset 8 --follow"), "{two}");
         assert_eq!(said("consume t", stopped, 0), "12 records");
         assert!(said("consume t", stopped, 50).contains("--group NAME"));
-        assert!(said("consume t -g g", stopped, 1).contains("group \"g\" goes on"));
+        assert!(said("consume t -g g", stopped, 1).contains("group \"g\" resumes"));
     }
 }

@@ -1,4 +1,4 @@
-//! Reads what is asked for, alone or in a group, up to its ends.
+//! Consumes the selected partitions up to their end offsets, with or without a group.
 
 use super::Consume;
 use super::ends::{self, Ends, Offsets};
@@ -17,15 +17,15 @@ use tidelog_client::{
     Admin, Consumer, ConsumerConfig, Error, OffsetReset, StartPosition, TopicPartition,
 };
 
-/// To leave a group whose coordinator does not answer.
+/// Timeout for leaving a group whose coordinator does not respond.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Why nothing more is read.
+/// The reason why consuming stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ended {
     Done,
     Interrupted,
-    /// The other members of the group have all partitions.
+    /// All partitions are assigned to other members of the group.
     LeftOut,
 }
 
@@ -37,14 +37,14 @@ pub struct Reader {
     /// Only with `follow`.
     newcomers: Option<Newcomers>,
     in_group: bool,
-    /// The topics that are subscribed to in a group.
+    /// The topics subscribed to as a group member.
     topics: BTreeSet<String>,
-    /// None in a group as long as there is no topic.
+    /// `None` without a group, or until there is a topic to subscribe to.
     member: Option<Member>,
 }
 
 impl Reader {
-    /// Finds out what to read from where to where, and begins to.
+    /// Resolves the partitions and their start and end offsets, and starts consuming.
     pub async fn begin(args: &Consume) -> Result<Reader> {
         let mut client = args.target.client()?;
         let admin = Admin::new(client.clone()).await?;
@@ -82,7 +82,7 @@ impl Reader {
         };
         if reader.in_group {
             reader.find_ends().await?;
-            // A group reads topics once they are there.
+            // A group can subscribe to topics that do not exist yet.
             let named = wanted.iter().filter(|places| !is_pattern(&places.topic));
             let named = named.map(|places| places.topic.clone());
             reader.subscribe(named.collect()).await?;
@@ -94,7 +94,8 @@ impl Reader {
             StartPosition::Earliest
         };
         let from = args.offset.unwrap_or(Position::At(default));
-        // Before the ends, so that the last N are there even if more come meanwhile.
+        // Resolve starts before ends, so that the range covers the last N records even if more
+        // arrive in between.
         let starts = ends::find(&reader.consumer, &reader.places, from).await?;
         reader.find_ends().await?;
         reader.assign(from, starts).await?;
@@ -105,7 +106,7 @@ impl Reader {
         self.ends.find(&self.consumer, &self.places).await
     }
 
-    /// Reads these topics as a member of the group, and those that are found to exist.
+    /// Subscribes to `named` and to the topics of all known partitions.
     async fn subscribe(&mut self, named: BTreeSet<String>) -> Result<()> {
         let there = self.places.iter().map(|place| place.topic.to_string());
         let topics: BTreeSet<String> = there.chain(named).collect();
@@ -117,12 +118,15 @@ impl Reader {
         Ok(())
     }
 
-    /// Reads what has come to be from its beginning, and no longer what is gone.
+    /// Starts consuming new partitions from the beginning, and stops consuming deleted ones.
     async fn adapt(&mut self, change: Change) -> Result<()> {
         let Change { new, back, gone } = change;
         let topics: BTreeSet<&str> = gone.iter().map(|place| &*place.topic).collect();
         for topic in topics {
-            eprintln!("tidelog: topic {topic:?} was deleted; it is read again should it come back");
+            eprintln!(
+                "tidelog: topic {topic:?} was deleted; it will be consumed again if it is \
+                 recreated"
+            );
         }
         self.places
             .retain(|place| !gone.contains(place) && !new.contains(place));
@@ -149,7 +153,7 @@ impl Reader {
         }
     }
 
-    /// Those that are `back` go on where they were.
+    /// Partitions in `reappeared` resume at their previous position.
     async fn read_also(
         &mut self,
         new: &BTreeSet<TopicPartition>,
@@ -172,7 +176,7 @@ impl Reader {
     async fn assign(&mut self, from: Position, mut starts: Offsets) -> Result<()> {
         if !self.follow {
             self.check_offset(from).await?;
-            // Nothing is to be read there; an offset after the end could not be.
+            // Skip partitions with nothing to read; fetching past the end would fail.
             starts.retain(|place, start| self.ends.of(place).is_some_and(|end| *start < end));
         }
         let starts = starts.into_iter().map(|(place, start)| {
@@ -182,7 +186,7 @@ impl Reader {
         Ok(self.consumer.assign(starts).await?)
     }
 
-    /// An offset that no partition has reached is a mistake rather than a wish for nothing.
+    /// Rejects an offset beyond the end of every partition, which is probably a mistake.
     async fn check_offset(&self, from: Position) -> Result<()> {
         let (Position::At(StartPosition::Offset(offset)) | Position::Forward(offset)) = from else {
             return Ok(());
@@ -190,7 +194,7 @@ impl Reader {
         if self.ends.last().is_none_or(|(_, end)| offset <= end) {
             return Ok(());
         }
-        // What is beyond --until may be there all the same.
+        // The offset may be beyond `--until` and still exist.
         let mut there = Ends::new(None, false);
         there.find(&self.consumer, &self.places).await?;
         if let Some((place, end)) = there.last()
@@ -199,12 +203,12 @@ impl Reader {
             let hint =
                 position::time_hint(offset).map_or(String::new(), |hint| format!("; {hint}"));
             let topic = &place.topic;
-            bail!("offset {offset} is after the end of topic {topic:?}, which is at {end}{hint}");
+            bail!("offset {offset} is beyond the end of topic {topic:?}, which is at {end}{hint}");
         }
         Ok(())
     }
 
-    /// Reads to the ends, or until it is interrupted or has printed as many as were asked for.
+    /// Consumes until the end offsets, an interrupt or the record limit.
     pub async fn read(
         &mut self,
         interrupt: &Interrupt,
@@ -213,7 +217,7 @@ impl Reader {
         loop {
             let held = self.consumer.assignment();
             let is_left_out = held.is_empty() && self.in_group;
-            // Without any, topics are waited for that are not there yet.
+            // When following without any partitions, keep waiting for topics to be created.
             let all_reached = held.iter().all(|place| self.ends.is_reached(place))
                 && !(held.is_empty() && self.follow);
             if printer.is_done() || (all_reached && !is_left_out) {
@@ -236,7 +240,7 @@ impl Reader {
                     continue;
                 }
                 fetched = self.consumer.next() => match fetched {
-                    // The next look at the topics finds that it is gone.
+                    // The next discovery scan reports the deletion.
                     Err(Error::UnknownTopic { .. }) if self.follow => continue,
                     fetched => fetched?,
                 },
@@ -253,19 +257,19 @@ impl Reader {
         }
     }
 
-    /// Where to go on in each partition.
+    /// The next offset to read in each partition.
     pub fn next(&self) -> &Offsets {
         self.ends.next()
     }
 
-    /// Leaves the group, so that others get its partitions at once.
+    /// Leaves the group, so that other members get the partitions immediately.
     pub async fn close(self) {
-        // Should it fail, the session ends by itself.
+        // If leaving fails, the session times out instead.
         let _ = tokio::time::timeout(LEAVE_TIMEOUT, self.consumer.close()).await;
     }
 }
 
-/// What the command line names.
+/// The topics and partitions selected on the command line.
 fn wanted(args: &Consume) -> Result<Vec<Places>> {
     let mut wanted: Vec<Places> = args.topics.clone();
     if !args.partition.is_empty() {
@@ -276,12 +280,13 @@ fn wanted(args: &Consume) -> Result<Vec<Places>> {
         }
     }
     if args.group.is_some() && wanted.iter().any(|places| places.partitions.is_some()) {
-        bail!("a group decides who reads which partition; leave out the partitions or --group");
+        bail!("a group assigns partitions itself; omit either the partitions or --group");
     }
     Ok(wanted)
 }
 
-/// What there is of it. Who follows may name what is not there yet beside what is, or a pattern.
+/// The existing partitions that match. With `follow`, topics may be missing as long as one exists
+/// or a pattern is given.
 async fn find_places(
     admin: &Admin,
     wanted: &[Places],
@@ -298,7 +303,10 @@ async fn find_places(
     for places in wanted {
         if !there.iter().any(|place| places.contains(place)) {
             let name = &places.topic;
-            eprintln!("tidelog: there is no topic {name:?} yet; it is read once there is one");
+            eprintln!(
+                "tidelog: topic {name:?} does not exist yet; it will be consumed once it is \
+                 created"
+            );
         }
     }
     Ok(there)

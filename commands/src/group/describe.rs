@@ -15,7 +15,7 @@ use tidelog_groups::{SHARE, STREAMS};
 pub async fn describe(admin: &Admin, group: &str, json: bool) -> Result<()> {
     let known = Known::find(admin, group).await?;
     if !known.exists() {
-        bail!("group {group:?} does not exist; `tidelog group list` shows those that do");
+        bail!("group {group:?} does not exist; `tidelog group list` shows the existing groups");
     }
     if known.description.kind == SHARE {
         return queue::describe(admin, group, false, json).await;

@@ -1,4 +1,4 @@
-//! `tidelog group lag`: how far all groups lag behind, the worst first.
+//! `tidelog group lag`: the lag of all groups, highest first.
 
 use super::{dash, fail_if_incomplete};
 use crate::color::plain;
@@ -11,18 +11,18 @@ use tidelog_client::Admin;
 use tidelog_groups::listing;
 use tidelog_groups::progress::{Bounds, Progress, known, reads_topics, total};
 
-/// A group with what waits for it.
+/// A group and its lag.
 struct Row {
     group: String,
     state: String,
     members: usize,
     lag: Option<i64>,
-    /// The partition in which most waits.
+    /// The partition with the highest lag.
     worst: Option<Progress>,
 }
 
 /// # Errors
-/// When a group cannot be asked; the others are shown nevertheless.
+/// Fails if a group cannot be described; the other groups are still printed.
 pub async fn lag(admin: &Admin, json: bool) -> Result<()> {
     let (listed, gap) = listing::groups(admin).await?;
     let reading = listed.iter().filter(|group| reads_topics(group));
@@ -30,7 +30,7 @@ pub async fn lag(admin: &Admin, json: bool) -> Result<()> {
     let (mut found, mut failed) = (Vec::new(), Vec::new());
     for (name, answer) in names.iter().zip(known(admin, &names).await) {
         match answer {
-            // It may have ended since it was listed.
+            // The group may have been deleted since it was listed.
             Ok(group) if group.exists() => found.push(group),
             Ok(_) => {}
             Err(error) => failed.push(format!("group {name:?}: {error}")),
@@ -48,7 +48,7 @@ pub async fn lag(admin: &Admin, json: bool) -> Result<()> {
         }
     });
     let mut rows: Vec<Row> = rows.collect();
-    // Stable: groups that lag alike stay in the order of their names.
+    // The sort is stable, so groups with equal lag stay ordered by name.
     rows.sort_by_key(|row| Reverse(row.lag));
     print(rows, json)?;
     failed.extend(gap.iter().map(ToString::to_string));
@@ -57,7 +57,7 @@ pub async fn lag(admin: &Admin, json: bool) -> Result<()> {
 
 fn print(rows: Vec<Row>, json: bool) -> Result<()> {
     let mut out = std::io::stdout().lock();
-    let mut table = Table::new(["GROUP", "STATE", "MEMBERS", "LAG", "MOST IN"]);
+    let mut table = Table::new(["GROUP", "STATE", "MEMBERS", "LAG", "MAX LAG IN"]);
     for row in rows {
         let worst = row.worst.filter(|one| one.lag > Some(0));
         if json {

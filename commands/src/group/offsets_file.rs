@@ -1,4 +1,4 @@
-//! The file of `group reset-offsets --to-file`: a topic, a partition and an offset in each line.
+//! The input of `group reset-offsets --to-file`: a topic, a partition and an offset on each line.
 
 use anyhow::{Context, Result};
 use std::collections::BTreeSet;
@@ -8,7 +8,8 @@ use tidelog_groups::Offsets;
 
 const SEPARATORS: [char; 4] = [',', ';', ' ', '\t'];
 
-/// The offsets of partitions that exist. Each other line is reported on standard error.
+/// Reads the offsets of existing partitions. Lines for other partitions are reported on standard
+/// error.
 pub async fn read(path: &Path, admin: &Admin) -> Result<Offsets> {
     let shown = path.display();
     let text = tidelog_text::read(path).with_context(|| format!("read {shown}"))?;
@@ -18,7 +19,7 @@ pub async fn read(path: &Path, admin: &Admin) -> Result<Offsets> {
             continue;
         }
         let (place, offset) = place_and_offset(line).with_context(|| {
-            format!("line {number} of {shown}: give a topic, a partition and an offset")
+            format!("line {number} of {shown}: expected a topic, a partition and an offset")
         })?;
         lines.push((number, place, offset));
     }
@@ -36,7 +37,7 @@ pub async fn read(path: &Path, admin: &Admin) -> Result<Offsets> {
                 continue;
             }
         };
-        eprintln!("tidelog: line {number} of {shown} is skipped: there is no {missing}");
+        eprintln!("tidelog: skipping line {number} of {shown}: {missing} does not exist");
     }
     Ok(offsets)
 }

@@ -1,4 +1,4 @@
-//! `tidelog group reset-offsets`: sets a group back or forth.
+//! `tidelog group reset-offsets`: moves a group's offsets backward or forward.
 
 use super::explain;
 use super::offsets_file;
@@ -18,32 +18,33 @@ use tidelog_groups::{DEAD, Offsets};
 #[derive(Debug, Args)]
 pub struct ResetOffsets {
     group: String,
-    /// TOPIC or TOPIC:PARTITION,...; may be given several times. Without it every partition that the
-    /// group has committed an offset for
+    /// TOPIC or TOPIC:PARTITION,... Can be repeated. Defaults to every partition with a committed
+    /// offset
     #[arg(long, value_parser = places)]
     topic: Vec<Places>,
-    /// Every partition that the group has committed an offset for, as without --topic
+    /// Reset every partition with a committed offset (the default without --topic)
     #[arg(long, conflicts_with = "topic")]
     all_topics: bool,
-    /// earliest, latest, now, an offset, +N or -N from the current offset, @MILLISECONDS since
-    /// 1970, a date or time such as 2026-11-25 or 2026-11-25T13:30:00+01:00 (UTC unless it says
-    /// otherwise), or a time ago such as 90s, 15m, 1h30m or 7d
+    /// New position: earliest, latest, now, an offset, +N or -N from the current offset,
+    /// @MILLISECONDS since 1970, a date or time such as 2026-11-25 or 2026-11-25T13:30:00+01:00
+    /// (UTC by default), or a duration ago such as 90s, 15m, 1h30m or 7d
     #[arg(
         long,
-        value_name = "PLACE",
+        value_name = "POSITION",
         required_unless_present_any = ["to_group", "to_file"],
         allow_hyphen_values = true,
         value_parser = position
     )]
     to: Option<Position>,
-    /// To where another group is; without --topic in all partitions that it has offsets for
+    /// Copy the offsets of another group; without --topic, for all partitions that it has offsets
+    /// for
     #[arg(long, value_name = "GROUP", conflicts_with = "to")]
     to_group: Option<String>,
-    /// To the offsets of this file: lines of topic, partition and offset, with blanks or commas
-    /// between them, as `kafka-consumer-groups --export` writes them
+    /// Read offsets from a file with a topic, partition and offset on each line, separated by
+    /// spaces or commas, as written by `kafka-consumer-groups --export`
     #[arg(long, value_name = "FILE", conflicts_with_all = ["to", "to_group"])]
     to_file: Option<PathBuf>,
-    /// Change the offsets, not only show what would be changed
+    /// Apply the new offsets instead of only showing them
     #[arg(long)]
     execute: bool,
 }
@@ -67,17 +68,17 @@ impl ResetOffsets {
         let is_new = committed.is_empty() && description.state == DEAD;
         if places.is_empty() && is_new {
             bail!(
-                "group {:?} does not exist; `tidelog group list` shows those that do, and --topic \
-                 names topics for a new one",
+                "group {:?} does not exist; `tidelog group list` shows the existing groups, or \
+                 use --topic to create a new one",
                 self.group
             );
         }
         if places.is_empty() && model.is_some() {
-            bail!("there are no offsets for these topics to set the group to");
+            bail!("the source group or file has no offsets for these topics");
         }
         if places.is_empty() {
             bail!(
-                "group {:?} has committed nothing; name topics with --topic",
+                "group {:?} has no committed offsets; specify topics with --topic",
                 self.group
             );
         }
@@ -88,14 +89,14 @@ impl ResetOffsets {
         if let Goal::At(Position::Forward(_) | Position::Back(_)) = goal
             && let Some(place) = places.iter().find(|place| !committed.contains_key(place))
         {
-            bail!("the group has committed no offset of {place} to go on from");
+            bail!("the group has no committed offset for {place} to shift from");
         }
         let plan = plan(admin, &places, &committed, &goal).await?;
         if let Goal::At(Position::At(StartPosition::Offset(offset))) = goal
             && plan.values().all(|step| step.end < offset)
             && let Some(hint) = time_hint(offset)
         {
-            eprintln!("tidelog: --to {offset} is an offset after every end; {hint}");
+            eprintln!("tidelog: --to {offset} is beyond the end of every partition; {hint}");
         }
         if self.execute {
             let to = plan.iter().map(|(place, step)| (place.clone(), step.to));
@@ -149,13 +150,13 @@ impl ResetOffsets {
                 (false, true) => {}
                 (false, false) => writeln!(
                     out,
-                    "\nnothing is changed yet; add --execute to set these offsets"
+                    "\nnothing was changed; add --execute to set these offsets"
                 )?,
-                (true, true) => writeln!(out, "\nmade group {:?}, which is new", self.group)?,
+                (true, true) => writeln!(out, "\ncreated group {:?}", self.group)?,
                 (true, false) => writeln!(
                     out,
-                    "\ngroup {:?} does not exist; nothing is changed yet; add --execute to make it \
-                     with these offsets",
+                    "\ngroup {:?} does not exist; nothing was changed; add --execute to create \
+                     it with these offsets",
                     self.group
                 )?,
             }
@@ -164,12 +165,15 @@ impl ResetOffsets {
     }
 }
 
-/// The offsets of a group that another one is to follow.
+/// The offsets of the group given by `--to-group`.
 async fn model(admin: &Admin, group: &str) -> Result<Offsets> {
     let kind = admin.describe_group(group).await?.kind;
     let progress = progress(admin, group, &kind).await?;
     if progress.is_empty() {
-        bail!("group {group:?} has committed nothing; `tidelog group lag` shows those that have");
+        bail!(
+            "group {group:?} has no committed offsets; `tidelog group lag` shows the groups \
+             that do"
+        );
     }
     Ok(progress)
 }

@@ -1,16 +1,16 @@
-//! Several topics at once: `*` stands for any characters and `?` for one. Neither may be in a
-//! topic's name, so a pattern is never mistaken for one.
+//! Topic name patterns: `*` matches any characters and `?` matches one. Neither is valid in a topic
+//! name, so a pattern is never mistaken for a name.
 
 pub fn is_pattern(text: &str) -> bool {
     text.contains(['*', '?'])
 }
 
-/// A text without `*` and `?` matches itself only.
+/// A pattern without `*` and `?` matches only itself.
 pub fn matches(pattern: &str, name: &str) -> bool {
     let (pattern, name) = (pattern.as_bytes(), name.as_bytes());
     let (mut at, mut here) = (0, 0);
-    // After the last star, and where in the name it ends for now: should the rest not fit, it takes
-    // one character more.
+    // The pattern position after the last star, and the name position where that star's match ends.
+    // On a mismatch the star consumes one more character.
     let mut star = None;
     while here < name.len() {
         match pattern.get(at) {
