@@ -1,4 +1,4 @@
-//! How clients of a listener with a login prove who they are: its own settings, or the broker's.
+//! SASL authentication settings of a listener. Per-listener values override the broker's.
 
 use super::per_listener::Effective;
 use super::table::broker_name;
@@ -13,26 +13,26 @@ const REAUTH: &str = broker_name("connections.max.reauth.ms");
 const FIRST_USER: &str = broker_name("first.user");
 const DELAY: &str = broker_name("connection.failed.authentication.delay.ms");
 
-/// Settings of one listener.
+/// The SASL settings of one listener.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LoginSettings {
-    /// At least one.
+    /// The enabled mechanisms; never empty.
     pub mechanisms: Vec<Mechanism>,
-    /// Longest message before a client has logged in.
+    /// Maximum size of a message before the client has authenticated.
     pub receive_bytes_max: usize,
-    /// How long a login holds; `None`: as long as what it was proved with.
+    /// Maximum session lifetime. With `None`, a session lasts as long as its credential.
     pub session_max: Option<Duration>,
-    /// Who is refused waits so long for the answer.
+    /// Delay before the response to a failed authentication.
     pub refusal_delay: Duration,
 }
 
 impl BrokerConfig {
-    /// How clients of a listener log in.
+    /// The SASL settings of a listener.
     ///
     /// # Errors
-    /// When a mechanism is wanted that there is not.
+    /// Fails if an enabled mechanism is not supported.
     pub fn login_of(&self, listener: &str) -> Result<LoginSettings, ConfigError> {
-        // They have been checked, and are no negative numbers.
+        // The values have been validated and are not negative.
         let number = |setting| {
             let value = self.of_listener(listener, setting).value;
             value.parse::<u64>().unwrap_or_default()
@@ -42,8 +42,8 @@ impl BrokerConfig {
         let mechanisms = self.mechanisms(&setting)?;
         let takes_tokens = mechanisms.contains(&Mechanism::OAuthBearer);
         if takes_tokens && self.bearers_of(listener)?.is_none() {
-            let reason = "OAUTHBEARER takes tokens by the keys of whoever issues them: say where they \
-                          are by sasl.oauthbearer.jwks.endpoint.url";
+            let reason = "OAUTHBEARER needs the token issuer's signing keys: set \
+                 sasl.oauthbearer.jwks.endpoint.url";
             return Err(self.wrong(&setting, reason.to_owned()));
         }
         Ok(LoginSettings {
@@ -54,15 +54,15 @@ impl BrokerConfig {
         })
     }
 
-    /// Whether clients of a listener log in.
+    /// Whether a listener requires SASL authentication.
     pub fn has_login(&self, listener: &str) -> bool {
         let listeners = self.client_listeners().unwrap_or_default();
         let mut with_login = listeners.iter().filter(|l| l.protocol.has_login);
         with_login.any(|l| l.name.eq_ignore_ascii_case(listener))
     }
 
-    /// Whether others than this machine's users reach a listener, and may do everything there
-    /// without saying who they are.
+    /// Whether a listener is reachable from other machines and grants unauthenticated clients full
+    /// access.
     pub fn is_open(&self, listener: &ClientListener) -> bool {
         let fixed = &self.fixed;
         let mut super_users = fixed.super_users.split(';').map(str::trim);
@@ -71,7 +71,7 @@ impl BrokerConfig {
         may_everything && self.takes_anybody(listener) && !listener.address.is_loopback()
     }
 
-    /// Whether clients of a listener need not say who they are.
+    /// Whether a listener accepts unauthenticated clients.
     pub fn takes_anybody(&self, listener: &ClientListener) -> bool {
         let tls = listener.protocol.has_tls;
         let tls = tls.then(|| self.tls_of(&listener.name).ok()).flatten();
@@ -79,8 +79,8 @@ impl BrokerConfig {
         !listener.protocol.has_login && !clients.is_some_and(|c| c.is_required)
     }
 
-    /// Whether whoever comes from an address to the port for HTTP need not say who they are: as
-    /// clients need not that reach a listener from there.
+    /// Whether the HTTP port accepts unauthenticated requests from this address. It does if a
+    /// client listener reachable from there accepts unauthenticated clients.
     pub fn takes_anybody_by_http(&self, from: IpAddr) -> bool {
         let http = self.fixed.http_listener.parse::<Address>();
         let listeners = self.client_listeners().unwrap_or_default();
@@ -93,7 +93,7 @@ impl BrokerConfig {
         })
     }
 
-    /// Name and password of the first user, if one is to be made.
+    /// The name and password of the bootstrap user, if one is to be created.
     pub fn first_user(&self) -> Option<(&str, &str)> {
         self.fixed.first_user.reveal().split_once(':')
     }
@@ -110,7 +110,7 @@ impl BrokerConfig {
             }
         }
         if mechanisms.is_empty() {
-            let reason = format!("nobody could log in: write any of {}", all_names());
+            let reason = format!("no SASL mechanism is enabled: use any of {}", all_names());
             return Err(self.wrong(setting, reason));
         }
         Ok(mechanisms)
@@ -123,17 +123,20 @@ fn all_names() -> String {
 
 fn unknown(name: &str) -> String {
     if name == "GSSAPI" {
-        return "there is no login by Kerberos (GSSAPI): use SCRAM-SHA-512 with users of the \
-                cluster, or OAUTHBEARER with tokens of an identity provider that knows yours"
+        return "Kerberos (GSSAPI) is not supported: use SCRAM-SHA-512 with users stored in the \
+             cluster, or OAUTHBEARER with tokens from your identity provider"
             .to_owned();
     }
-    format!("there is no {name}, only {}", all_names())
+    format!(
+        "unsupported mechanism {name}, expected any of {}",
+        all_names()
+    )
 }
 
-/// Checks the settings of all listeners with a login, and the first user.
+/// Validates the settings of all SASL listeners, and `first.user`.
 ///
 /// # Errors
-/// The first that cannot be used.
+/// Fails on the first invalid setting.
 pub fn check(config: &BrokerConfig) -> Result<(), ConfigError> {
     let has_both = |(name, password): (&str, &str)| !name.is_empty() && !password.is_empty();
     if config
@@ -142,7 +145,7 @@ pub fn check(config: &BrokerConfig) -> Result<(), ConfigError> {
         && !config.first_user().is_some_and(has_both)
     {
         let setting = config.of_listener("", FIRST_USER);
-        return Err(config.wrong(&setting, "write it as NAME:PASSWORD".to_owned()));
+        return Err(config.wrong(&setting, "expected NAME:PASSWORD".to_owned()));
     }
     let listeners = config.client_listeners().unwrap_or_default();
     let mut with_login = listeners.iter().filter(|l| l.protocol.has_login);
@@ -266,26 +269,29 @@ mod tests {
         for (set, parts) in [
             (
                 "sasl.enabled.mechanisms=GSSAPI",
-                ["no login by Kerberos", "use SCRAM-SHA-512"],
+                ["Kerberos (GSSAPI) is not supported", "use SCRAM-SHA-512"],
             ),
             (
                 "listener.name.other.sasl.enabled.mechanisms=SCRAM",
                 [
                     "listener.name.other.",
-                    "no SCRAM, only PLAIN, SCRAM-SHA-256",
+                    "mechanism SCRAM, expected any of PLAIN, SCRAM-SHA-256",
                 ],
             ),
             (
                 "first.user=secret",
                 ["first.user = \"(hidden)\"", "NAME:PASSWORD"],
             ),
-            ("sasl.enabled.mechanisms=", ["nobody could", "any of PLAIN"]),
+            (
+                "sasl.enabled.mechanisms=",
+                ["no SASL mechanism", "any of PLAIN"],
+            ),
             (
                 "sasl.enabled.mechanisms=OAUTHBEARER",
-                ["takes tokens", "sasl.oauthbearer.jwks.endpoint.url"],
+                ["signing keys", "sasl.oauthbearer.jwks.endpoint.url"],
             ),
         ] {
-            let refused = load(&[set]).map(drop).expect_err("refused");
+            let refused = load(&[set]).map(drop).expect_err("rejected");
             assert!(parts.iter().all(|part| refused.contains(part)), "{refused}");
         }
     }

@@ -1,6 +1,6 @@
-//! Settings that a listener may have of its own, `listener.name.NAME.SETTING`, as in Kafka: they
-//! count there in place of the broker's, or beside them where both are limits. The ports for other
-//! brokers and for HTTP have theirs, too, as `peer.ssl.…` and `http.ssl.…`.
+//! Per-listener settings, `listener.name.NAME.SETTING`, as in Kafka. They override the broker's
+//! value, or apply in addition to it if both are limits. The peer and HTTP ports have overrides
+//! too: `peer.ssl.…` and `http.ssl.…`.
 
 use super::check::{broker_setting, nearest as nearest_of};
 use super::table::Setting;
@@ -8,7 +8,7 @@ use super::{BrokerConfig, ConfigError, Source, invalid, variable_of};
 
 const PREFIX: &str = "listener.name.";
 
-/// Of the broker's settings.
+/// The broker settings that a listener can override.
 const SETTINGS: &[&str] = &[
     "connection.failed.authentication.delay.ms",
     "connections.max.idle.ms",
@@ -43,13 +43,13 @@ const SETTINGS: &[&str] = &[
     "ssl.truststore.type",
 ];
 
-/// A port that is not for clients. It goes by the setting that says where it is, which is no name
-/// that a listener can have.
+/// The peer port or the HTTP port. It is identified by the name of its address setting, which is
+/// not a valid listener name.
 struct Port {
     name: &'static str,
-    /// Of its own settings.
+    /// The prefix of its overrides.
     prefix: &'static str,
-    /// What it has none of, of all `ssl.…`.
+    /// The `ssl.…` settings that it cannot override.
     without: &'static [&'static str],
 }
 
@@ -75,14 +75,14 @@ impl Port {
     }
 }
 
-/// The port of that prefix, and the rest of the name.
+/// The port whose prefix `name` starts with, and the rest of the name.
 fn port_of(name: &str) -> Option<(&'static Port, &str)> {
     let port = |port: &'static Port| Some((port, name.strip_prefix(port.prefix)?));
     PORTS.iter().find_map(port)
 }
 
-/// The name as it is kept, whose listener is in small letters, and the broker setting it stands
-/// for.
+/// The canonical name of an override, with the listener in lower case, and the broker setting that
+/// it overrides.
 pub fn find(name: &str) -> Option<(String, &'static Setting)> {
     if let Some((port, rest)) = port_of(name) {
         let setting = port.settings().find(|setting| *setting == rest)?;
@@ -91,7 +91,7 @@ pub fn find(name: &str) -> Option<(String, &'static Setting)> {
     let rest = name.strip_prefix(PREFIX)?;
     let (listener, setting) = SETTINGS.iter().find_map(|setting| {
         let listener = rest.strip_suffix(setting)?.strip_suffix('.')?;
-        // Kafka's files may have the mechanism between the two.
+        // Kafka files may have the mechanism between the listener and the setting.
         let of_mechanism = listener.strip_suffix(".oauthbearer");
         let of_mechanism = of_mechanism.filter(|_| setting.starts_with("sasl.oauthbearer."));
         Some((of_mechanism.unwrap_or(listener), setting))
@@ -106,7 +106,7 @@ fn name_of(listener: &str, setting: &str) -> String {
     }
 }
 
-/// The name that `TIDELOG_LISTENER_NAME_INTERNAL_MAX_CONNECTIONS` and the like stand for.
+/// The setting name for a variable such as `TIDELOG_LISTENER_NAME_INTERNAL_MAX_CONNECTIONS`.
 pub fn of_variable(variable: &str) -> Option<String> {
     let of_ports = PORTS.iter().flat_map(|port| {
         let names = port.settings().map(|setting| name_of(port.name, setting));
@@ -125,12 +125,12 @@ pub fn of_variable(variable: &str) -> Option<String> {
     })
 }
 
-/// What a listener's setting may have been meant to be, without the listener.
+/// Splits a per-listener name into listener and setting, whether or not the setting exists.
 pub fn without_listener(name: &str) -> Option<(&str, &str)> {
     name.strip_prefix(PREFIX)?.split_once('.')
 }
 
-/// The known name most like `name`, if that is of a listener.
+/// The known name that is most similar to `name`, if `name` is a per-listener setting.
 pub fn nearest(name: &str) -> Option<String> {
     if let Some((port, rest)) = port_of(name).filter(|(_, rest)| rest.starts_with("ssl.")) {
         return Some(name_of(port.name, nearest_of(rest, port.settings())?));
@@ -140,16 +140,16 @@ pub fn nearest(name: &str) -> Option<String> {
     Some(name_of(listener, nearest))
 }
 
-/// What holds for one listener.
+/// The effective value of a setting for one listener.
 pub struct Effective<'a> {
-    /// By which it was given: with the listener, if it has a value of its own.
+    /// The name under which the value was set; it includes the listener for an override.
     pub name: String,
     pub value: &'a str,
     pub source: &'a Source,
 }
 
 impl BrokerConfig {
-    /// A listener's own value of a setting, or the broker's.
+    /// The listener's override of a setting, or else the broker's value.
     pub fn of_listener(&self, listener: &str, setting: &'static str) -> Effective<'_> {
         let own = name_of(listener, setting);
         let (name, (value, source)) = match self.of_listeners.get(&own) {
@@ -163,22 +163,22 @@ impl BrokerConfig {
         }
     }
 
-    /// What a setting is for a listener alone.
+    /// The listener's override of a setting, if it has one.
     pub fn own_of_listener(&self, listener: &str, setting: &str) -> Option<&str> {
         let (value, _) = self.of_listeners.get(&name_of(listener, setting))?;
         Some(value.reveal())
     }
 
-    /// The number that a setting has for a listener alone.
+    /// The listener's override of a setting, as a number.
     pub fn int_of_listener(&self, listener: &str, setting: &str) -> Option<i64> {
         self.own_of_listener(listener, setting)?.parse().ok()
     }
 }
 
-/// Checks that the listeners exist.
+/// Checks that every override refers to an existing listener.
 ///
 /// # Errors
-/// The first setting of one that does not.
+/// Fails on the first override for an unknown listener.
 pub fn check(config: &BrokerConfig) -> Result<(), ConfigError> {
     let listeners = config.client_listeners().unwrap_or_default();
     let names: Vec<String> = listeners.into_iter().map(|l| l.name).collect();
@@ -282,7 +282,7 @@ mod tests {
             ),
             (
                 "listener.name.in.plain.sasl.jaas.config=x",
-                "users are in the cluster's metadata",
+                "users are stored in the cluster's metadata",
             ),
             (
                 "listener.name.in.broker.id=7",

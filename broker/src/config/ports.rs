@@ -1,4 +1,4 @@
-//! How the ports for other brokers and for HTTP are secured.
+//! TLS settings of the peer port and the HTTP port.
 
 use super::per_listener::{Effective, HTTP};
 use super::tls::CLIENT_AUTH;
@@ -8,17 +8,17 @@ use std::fmt;
 const PEER_TLS: &str = "peer.tls";
 const PEER_PROTOCOL: &str = "security.inter.broker.protocol";
 
-/// What brokers speak to each other: from the first to the last, one broker after the other can
-/// take the next while the cluster runs.
+/// The TLS mode between brokers. A running cluster can move through the modes in order, one broker
+/// at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PeerTls {
-    /// Plain text only.
+    /// Plaintext only.
     Off,
-    /// TLS is taken as well, and plain text used.
+    /// Accepts both TLS and plaintext; connects with plaintext.
     Accept,
-    /// Plain text is taken as well, and TLS used.
+    /// Accepts both TLS and plaintext; connects with TLS.
     Connect,
-    /// Only TLS.
+    /// TLS only.
     Require,
 }
 
@@ -34,14 +34,14 @@ impl fmt::Display for PeerTls {
     }
 }
 
-/// What those who want `/metrics` have to show.
+/// The role of client certificates in authenticating requests for `/metrics`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HttpCertificates {
-    /// None.
+    /// Certificates are not requested.
     Ignored,
-    /// A certificate, or else the password.
+    /// Either a certificate or the password is sufficient.
     Enough,
-    /// A certificate, and the password where there is one.
+    /// A certificate is required, and also the password if one is set.
     Needed,
 }
 
@@ -57,7 +57,8 @@ impl BrokerConfig {
         }
     }
 
-    /// Where browsers on this machine find the console, if there is one and its port is known.
+    /// The console's URL for browsers on this machine, if the console is enabled and its port is
+    /// known.
     pub fn console_address(&self) -> Option<String> {
         let fixed = &self.fixed;
         let mut address: Address = fixed.http_listener.parse().ok()?;
@@ -78,10 +79,10 @@ impl BrokerConfig {
     }
 }
 
-/// Checks what both ports need for TLS.
+/// Validates the TLS settings of both ports.
 ///
 /// # Errors
-/// The first setting that cannot be used.
+/// Fails on the first invalid setting.
 pub fn check(config: &BrokerConfig) -> Result<(), ConfigError> {
     let protocol = &config.fixed.security_inter_broker_protocol;
     if protocol.starts_with("SASL") {
@@ -90,7 +91,7 @@ pub fn check(config: &BrokerConfig) -> Result<(), ConfigError> {
             value: protocol,
             source: config.source(PEER_PROTOCOL),
         };
-        let reason = "brokers do not log in with each other, they show certificates: write SSL";
+        let reason = "brokers authenticate each other with TLS certificates, not SASL: write SSL";
         return Err(config.wrong(&setting, reason.to_owned()));
     }
     if config.peer_tls() != PeerTls::Off {
@@ -100,7 +101,7 @@ pub fn check(config: &BrokerConfig) -> Result<(), ConfigError> {
         config.tls_of_http()?;
     }
     if config.http_certificates() != HttpCertificates::Ignored && !config.fixed.http_tls {
-        let reason = "only TLS has certificates: set http.tls to true";
+        let reason = "client certificates require TLS: set http.tls to true";
         return Err(config.wrong(&config.of_listener(HTTP, CLIENT_AUTH), reason.to_owned()));
     }
     Ok(())
@@ -157,15 +158,15 @@ mod tests {
         for (set, expected) in [
             (
                 &["security.inter.broker.protocol=SASL_SSL"][..],
-                "they show certificates: write SSL",
+                "not SASL: write SSL",
             ),
             (
                 &["peer.tls=accept", "peer.ssl.truststore.location="],
-                "peer.listener speaks TLS: name the file",
+                "peer.listener uses TLS: specify the file",
             ),
             (
                 &["http.tls=true", "ssl.keystore.location="],
-                "http.listener speaks TLS: name the file",
+                "http.listener uses TLS: specify the file",
             ),
             (&["http.ssl.client.auth=required"], "set http.tls to true"),
             (

@@ -2,13 +2,13 @@
 
 use std::fmt;
 
-/// Text that nobody shows by accident: it cannot be printed, and `{:?}` says only whether there is
-/// any.
+/// Text that cannot be disclosed by accident: it does not implement `Display`, and `{:?}` shows
+/// only whether it is empty.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Secret(String);
 
 impl Secret {
-    /// The text itself, for who checks or uses it.
+    /// The secret text, for code that verifies or uses it.
     pub fn reveal(&self) -> &str {
         &self.0
     }

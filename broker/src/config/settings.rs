@@ -1,4 +1,4 @@
-//! The settings in force on this broker: resolved once for each change of them, and shared.
+//! The effective dynamic settings of this broker, resolved once per change and shared.
 
 use super::group::within_bounds;
 use super::table::dynamic::DYNAMIC;
@@ -15,32 +15,32 @@ use std::sync::Arc;
 use tidelog_replication::BrokerId;
 use uuid::Uuid;
 
-/// Settings as people have set them, by name.
+/// Unparsed setting values, by name.
 type Texts = BTreeMap<String, String>;
 
-/// What holds by one version of the metadata.
+/// The effective settings for one version of the metadata.
 #[derive(Debug)]
 pub struct Settings {
-    /// Of this broker, where they can change while it runs.
+    /// This broker's dynamic settings.
     pub broker: Arc<DynamicValues>,
     defaults: Arc<Defaults>,
-    /// Of topics with settings of their own.
+    /// Topics that have overrides.
     topics: Own<Uuid, TopicConfig>,
-    /// Of such groups, by name.
+    /// Groups that have overrides, by name.
     groups: Own<String, GroupValues>,
 }
 
-/// What this broker gives to topics and groups that have no settings of their own.
+/// This broker's defaults for topics and groups without overrides.
 #[derive(Debug)]
 struct Defaults {
-    /// What they come from.
+    /// The dynamic broker settings that the defaults were resolved from.
     set: SetForBroker,
     topic_values: TopicValues,
     topic: Arc<TopicConfig>,
     group: Arc<GroupValues>,
 }
 
-/// Of a broker with all defaults that knows no metadata.
+/// The settings of a broker with default configuration and empty metadata.
 impl Default for Settings {
     fn default() -> Self {
         Settings::of(&BrokerConfig::default(), &MetadataImage::default())
@@ -48,7 +48,7 @@ impl Default for Settings {
 }
 
 impl Settings {
-    /// Resolves all of them.
+    /// Resolves all settings.
     pub fn of(config: &BrokerConfig, image: &MetadataImage) -> Settings {
         let topic_values: TopicValues = of_broker(TOPIC, config, image);
         let group: GroupValues = of_broker(GROUP, config, image);
@@ -73,13 +73,13 @@ impl Settings {
         own.unwrap_or(&self.defaults.topic).clone()
     }
 
-    /// The settings of a group of any kind, whether or not it exists.
+    /// The settings of a group of any type, whether or not it exists.
     pub fn group(&self, id: &str) -> Arc<GroupValues> {
         let own = self.groups.get(id);
         own.unwrap_or(&self.defaults.group).clone()
     }
 
-    /// What holds by `image`; `None` where that is the same.
+    /// The settings for `image`, or `None` if they are unchanged.
     fn after(&self, config: &BrokerConfig, image: &MetadataImage) -> Option<Settings> {
         if !self.defaults.set.is_in(config, image) {
             return Some(Settings::of(config, image));
@@ -88,7 +88,7 @@ impl Settings {
         (!is_same).then(|| self.with_own(config, image))
     }
 
-    /// These, with what topics and groups have of their own by `image`.
+    /// A copy of these settings with the topic and group overrides in `image`.
     fn with_own(&self, config: &BrokerConfig, image: &MetadataImage) -> Settings {
         let defaults = &self.defaults;
         let topic = |own: &Texts| TopicConfig::from(&defaults.topic_values.clone().with(own));
@@ -110,7 +110,7 @@ fn own_topics(image: &MetadataImage) -> impl Iterator<Item = (&Uuid, &Texts)> {
     topics.map(|topic| (&topic.id, &topic.configs))
 }
 
-/// Settings of those that have some of their own, with what was set.
+/// The resolved settings of topics or groups that have overrides, together with those overrides.
 #[derive(Debug)]
 struct Own<K, T>(HashMap<K, Arc<(Texts, Arc<T>)>>);
 
@@ -128,7 +128,7 @@ impl<K: Clone + Eq + Hash, T> Own<K, T> {
         self.0.get(key).map(|own| &own.1)
     }
 
-    /// Whether they are of what is `set`.
+    /// Whether these were resolved from exactly the overrides in `set`.
     fn is<'a>(&self, set: impl IntoIterator<Item = (&'a K, &'a Texts)>) -> bool
     where
         K: 'a,
@@ -141,7 +141,7 @@ impl<K: Clone + Eq + Hash, T> Own<K, T> {
         all_known && count == self.0.len()
     }
 
-    /// Those of what is `set`: resolved where it is not the same.
+    /// The settings for the overrides in `set`. Only changed entries are resolved again.
     fn after<'a>(
         &self,
         set: impl IntoIterator<Item = (&'a K, &'a Texts)>,
@@ -160,7 +160,7 @@ impl<K: Clone + Eq + Hash, T> Own<K, T> {
 }
 
 impl DynamicValues {
-    /// What holds on this broker by `image`.
+    /// This broker's effective values for `image`.
     pub fn of(config: &BrokerConfig, image: &MetadataImage) -> DynamicValues {
         let mut values = DynamicValues::default();
         for setting in DYNAMIC {
@@ -171,19 +171,19 @@ impl DynamicValues {
         values
     }
 
-    /// Bytes a second that this broker may send, and copy, of partitions that move; `None`: as fast
-    /// as it goes.
+    /// Bytes per second that this broker may send, and receive, for partitions being reassigned.
+    /// `None` means unthrottled.
     pub fn move_rate(&self) -> Option<u64> {
         let lowest = self
             .replication_throttled_rate
             .min(self.leader_replication_throttled_rate)
             .min(self.follower_replication_throttled_rate);
-        // Kafka takes 0 for "hardly at all".
+        // In Kafka, 0 means the lowest possible rate.
         (lowest < i64::MAX as u64).then_some(lowest.max(1))
     }
 }
 
-/// What is set for all brokers, and for this one.
+/// The dynamic settings for all brokers, and those for this broker.
 #[derive(Debug, Clone)]
 struct SetForBroker([Option<Texts>; 2]);
 
@@ -202,7 +202,7 @@ impl SetForBroker {
     }
 }
 
-/// Keeps the [`Settings`] as the metadata have them.
+/// Keeps the [`Settings`] in sync with the metadata.
 #[derive(Debug)]
 pub struct LiveSettings {
     config: Arc<BrokerConfig>,
@@ -210,7 +210,7 @@ pub struct LiveSettings {
 }
 
 impl LiveSettings {
-    /// Of a broker that knows no metadata yet.
+    /// Starts with empty metadata.
     pub fn new(config: Arc<BrokerConfig>) -> LiveSettings {
         let settings = Settings::of(&config, &MetadataImage::default());
         LiveSettings {
@@ -219,12 +219,13 @@ impl LiveSettings {
         }
     }
 
-    /// What holds now.
+    /// The current settings.
     pub fn load(&self) -> Arc<Settings> {
         self.present.load_full()
     }
 
-    /// Follows the metadata. Before anyone else sees them: who finds a topic finds its settings.
+    /// Updates the settings from `image`. Must be called before the image is published, so that
+    /// code that finds a topic also finds its settings.
     pub fn follow(&self, image: &MetadataImage) {
         if let Some(changed) = self.present.load().after(&self.config, image) {
             self.present.store(Arc::new(changed));
@@ -280,7 +281,7 @@ mod tests {
         live.follow(&image);
         assert!(Arc::ptr_eq(&before, &live.load()));
 
-        // Only the topic that is new is resolved.
+        // Only the new topic is resolved.
         let new = add_topic(&mut image, "new", &[("retention.ms", "6")]);
         live.follow(&image);
         let after = live.load();
@@ -354,7 +355,7 @@ mod tests {
         assert_eq!(live.load().group("own"), settings.group("other"));
     }
 
-    /// Another build may have let in what this one does not know.
+    /// A different version may have accepted settings or values that this one does not know.
     #[test]
     fn what_is_no_value_leaves_the_one_below() {
         let live = live(&[("num.partitions", "2")]);

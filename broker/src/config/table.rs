@@ -1,7 +1,7 @@
-//! Every setting, once: name, kind, default and meaning. Look-ups and validation (`check`), the
-//! typed fields that code reads, `tidelog config show`, DescribeConfigs and `docs/settings.md` all
-//! come from these tables. A broker's settings are in [`fixed`] or, where they can change at run
-//! time, in [`dynamic`]; [`entries`] says how an entry is written.
+//! The single definition of every setting: name, kind, default and description. Lookup and
+//! validation (`check`), the typed fields that code reads, `tidelog config show`, DescribeConfigs
+//! and `docs/settings.md` are all derived from these tables. Broker settings are in [`fixed`] or,
+//! if they can change at runtime, in [`dynamic`]. [`entries`] describes the syntax of an entry.
 
 pub mod client_metrics;
 mod coarser;
@@ -22,14 +22,14 @@ pub use topic::{TOPIC, TopicValues};
 use dynamic::DYNAMIC;
 use fixed::FIXED;
 
-/// Broker settings, by name.
+/// Broker settings, sorted by name.
 pub const BROKER: &[Setting] = &entries::merged::<{ FIXED.len() + DYNAMIC.len() }>(FIXED, DYNAMIC);
 
-/// What values a setting takes.
+/// The values that a setting accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     Text,
-    /// Text that is never shown: a password, or what only this broker may know.
+    /// Text that is never displayed: a password, or anything that only this broker may know.
     Secret,
     Bool,
     /// Inclusive bounds.
@@ -42,32 +42,32 @@ pub enum Kind {
     Number,
     /// One of these words.
     Word(&'static [&'static str]),
-    /// Any of these words, comma-separated; or none.
+    /// Any of these words, comma-separated; may be empty.
     Words(&'static [&'static str]),
     /// At least one of these words, comma-separated.
     SomeWords(&'static [&'static str]),
-    /// Numbers for IP addresses as `IP:COUNT`, comma-separated, or none.
+    /// Comma-separated `IP:COUNT` pairs; may be empty.
     Counts,
-    /// An address to listen at.
+    /// A bind address.
     Listener,
-    /// Addresses to listen at as `NAME://HOST:PORT`, comma-separated; one needs no name.
+    /// Comma-separated bind addresses as `NAME://HOST:PORT`; a single address needs no name.
     Listeners,
-    /// Addresses to connect to, written likewise; or none.
+    /// Advertised addresses, in the same syntax; may be empty.
     Advertised,
-    /// Any words, comma-separated; or none.
+    /// Any words, comma-separated; may be empty.
     List,
-    /// Replicas as `PARTITION:BROKER`, comma-separated; `*` for all, or none.
+    /// Comma-separated replicas as `PARTITION:BROKER`, or `*` for all; may be empty.
     Replicas,
-    /// The name of a topic, or none.
+    /// A topic name; may be empty.
     Topic,
-    /// Where a share group begins.
+    /// A share group's offset reset strategy.
     Beginning,
-    /// Of that kind, but only this value; and why.
+    /// A value of this kind that is restricted to one value, and the reason.
     Only(&'static Kind, &'static str, &'static str),
 }
 
 impl Kind {
-    /// Whether words can be added to a value, and taken out of it.
+    /// Whether items can be appended to and subtracted from a value.
     pub fn is_list(self) -> bool {
         matches!(
             self,
@@ -76,12 +76,12 @@ impl Kind {
     }
 }
 
-/// Where a setting is given.
+/// When a setting can be changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scope {
-    /// In the broker's file only; a change needs a restart.
+    /// Only in the broker's startup configuration; a change requires a restart.
     Static,
-    /// Also at run time, for one broker or all.
+    /// Also at runtime, for one broker or all brokers.
     Dynamic,
 }
 
@@ -95,8 +95,8 @@ pub struct Setting {
     pub doc: &'static str,
 }
 
-/// A setting of a topic, a group or a subscription, and the broker setting its default comes from,
-/// if there is one.
+/// A setting of a topic, a group or a subscription, with the broker setting that provides its
+/// default, if any.
 #[derive(Debug, Clone, Copy)]
 pub struct TopicSetting {
     pub name: &'static str,
@@ -108,7 +108,7 @@ pub struct TopicSetting {
 
 const I32: Kind = Kind::Int(i32::MIN as i64, i32::MAX as i64);
 const COUNT: Kind = Kind::Int(1, i32::MAX as i64);
-/// How often a record is handed out; -1: as often as it takes.
+/// A delivery count limit; -1 means unlimited.
 const DELIVERIES: Kind = Kind::IntOr(-1, 1, i16::MAX as i64);
 const POSITIVE: Kind = Kind::Int(1, i64::MAX);
 const NOT_NEGATIVE: Kind = Kind::Int(0, i64::MAX);
@@ -123,18 +123,18 @@ const ZSTD_LEVEL: Kind = Kind::Int(-131_072, 22);
 const NEVER_UNCLEAN: Kind = Kind::Only(
     &Kind::Bool,
     "false",
-    "a replica without all acknowledged records never leads",
+    "a replica that lacks acknowledged records is never elected leader",
 );
 const NO_RECORD_LIMIT: Kind = Kind::Only(
     &Kind::Int(1, 2_147_483_639),
     "2147483639",
-    "single records have no limit of their own",
+    "individual records have no separate size limit",
 );
 const NO_REMOTE_STORAGE: &str = "there is no remote storage";
 const NOT_REMOTE: Kind = Kind::Only(&Kind::Bool, "false", NO_REMOTE_STORAGE);
-/// Kafka's "as long as in all".
+/// Kafka's value for "the same as the total retention".
 const ALL_LOCAL: Kind = Kind::Only(&Kind::Int(-2, i64::MAX), "-2", NO_REMOTE_STORAGE);
-/// The names under which Kafka has what decides by rules, since 3.3 and before.
+/// The class names of Kafka's ACL authorizer, since and before 3.3.
 const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 const ACL_AUTHORIZER: &str = "kafka.security.authorizer.AclAuthorizer";
 const STORES: Kind = Kind::Word(&["JKS", "PKCS12", "PEM"]);

@@ -1,7 +1,7 @@
-//! Who belongs to the cluster, and where its brokers listen, as a file of Kafka's tells it.
+//! Derives cluster membership and listener addresses from a Kafka properties file.
 //!
-//! Kafka's controllers are brokers here. So the listener of a combined node's controller is where
-//! other brokers connect to, and the voters of the quorum are the first brokers of the cluster.
+//! In Tidelog the brokers also act as controllers. The controller listener of a combined node
+//! therefore becomes the peer listener, and the quorum voters become the seed brokers.
 
 use super::{Became, Values, parts};
 use crate::config::{Address, per_listener};
@@ -11,14 +11,14 @@ const LISTENERS: &str = "listeners";
 const ADVERTISED: &str = "advertised.listeners";
 const PEERS: &str = "peer.listener";
 
-/// Whose file it is.
+/// The role of the Kafka node that the file configures.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Node {
-    /// Broker and controller in one process, or nothing said.
+    /// Broker and controller in one process; also assumed if no role is set.
     Combined,
     Broker,
     Controller,
-    /// A broker that asks ZooKeeper for the others.
+    /// A broker in ZooKeeper mode.
     OfZooKeeper,
     Unknown,
 }
@@ -28,7 +28,7 @@ pub struct Members<'a> {
     node: Node,
 }
 
-/// One of `listeners`, as `NAME://HOST:PORT`.
+/// One entry of `listeners`, as `NAME://HOST:PORT`.
 #[derive(Debug, Clone, Copy)]
 struct Listener<'a> {
     name: &'a str,
@@ -66,12 +66,12 @@ impl<'a> Members<'a> {
         self.node == Node::Controller
     }
 
-    /// What becomes of a setting that is about the cluster; none for others.
+    /// Translates a setting about cluster membership. Returns `None` for other settings.
     pub fn became(&self, name: &str) -> Option<Became> {
         match name {
             "process.roles" => self.roles(),
             "zookeeper.connect" if self.node == Node::OfZooKeeper => Some(self.names_nobody(
-                "brokers find each other in ZooKeeper there, and by seed.brokers here",
+                "Tidelog brokers discover each other through seed.brokers instead of ZooKeeper",
             )),
             "controller.quorum.voters" => self.voters(),
             "controller.quorum.bootstrap.servers" => Some(self.bootstrap()),
@@ -87,27 +87,29 @@ impl<'a> Members<'a> {
     fn roles(&self) -> Option<Became> {
         match self.node {
             Node::Controller => Some(Became::refused(
-                "here brokers keep the metadata themselves, and no process is a controller only: \
-                 start the brokers, and leave this one out",
+                "Tidelog has no controller-only nodes, because the brokers store the metadata: \
+                 start only the brokers, and omit this node",
                 None,
             )),
             Node::Broker => Some(self.names_nobody(
-                "the controllers of this file have no counterpart, as brokers keep the metadata \
-                 themselves, so it does not say which brokers belong together",
+                "Tidelog has no separate controllers, because the brokers store the metadata, \
+                 so this file does not specify which brokers form the cluster",
             )),
             Node::Unknown => Some(Became::refused("write broker,controller", None)),
             Node::Combined | Node::OfZooKeeper => None,
         }
     }
 
-    /// Brokers that each took themselves for the whole cluster would be the worst answer.
+    /// Rejects a file that does not list the brokers. Otherwise each broker would silently form a
+    /// cluster of its own.
     fn names_nobody(&self, reason: &str) -> Became {
         let id = [self.values.of("node.id"), self.values.of("broker.id")];
         let id = id.into_iter().find(|id| id.parse::<u32>().is_ok());
         let id = id.unwrap_or("ID");
         let remedy = format!(
-            "{reason}. Name the first ones, to each of them alike: --set {PEERS}=:9192 \
-             --set {SEEDS}={id}@HOST:9192,…; or make this one a cluster of its own: --set {SEEDS}="
+            "{reason}. Give every broker the same list of seed brokers: --set {PEERS}=:9192 \
+             --set {SEEDS}={id}@HOST:9192,…; or run this broker as a single-broker cluster: \
+             --set {SEEDS}="
         );
         Became::refused(remedy, Some(SEEDS))
     }
@@ -129,12 +131,12 @@ impl<'a> Members<'a> {
         let servers: Vec<&str> = parts(servers).collect();
         match servers[..] {
             [] => Became::LeftOut,
-            [one] if self.is_own(one) => Became::Met("a cluster of this broker alone"),
+            [one] if self.is_own(one) => Became::Met("this is a single-broker cluster"),
             _ => {
                 let voters: Vec<String> = servers.iter().map(|at| format!("ID@{at}")).collect();
                 let reason = format!(
-                    "it does not say which broker is where: write \
-                     controller.quorum.voters={}, with the node.id of each",
+                    "the addresses have no node ids: write controller.quorum.voters={}, with \
+                     the node.id of each",
                     voters.join(",")
                 );
                 Became::refused(reason, Some(SEEDS))
@@ -142,7 +144,7 @@ impl<'a> Members<'a> {
         }
     }
 
-    /// Whether an address is that of this node's own controller.
+    /// Whether `server` is the address of this node's own controller.
     fn is_own(&self, server: &str) -> bool {
         let Ok(server) = server.parse::<Address>() else {
             return false;
@@ -158,7 +160,7 @@ impl<'a> Members<'a> {
         is_its_port && (server.is_loopback() || is_its_host())
     }
 
-    /// Older files have both names, and may leave the number to the other.
+    /// Older files have both `broker.id` and `node.id`, and may leave `broker.id` at -1.
     fn broker_id(&self) -> Option<Became> {
         let (old, new) = (self.values.of("broker.id"), self.values.of("node.id"));
         if new.is_empty() {
@@ -168,7 +170,7 @@ impl<'a> Members<'a> {
             Became::Behind("node.id")
         } else {
             Became::refused(
-                format!("node.id is {new}: write the same, or leave it out"),
+                format!("node.id is {new}: use the same value, or remove this setting"),
                 None,
             )
         })
@@ -179,7 +181,7 @@ impl<'a> Members<'a> {
         names.any(|name| name.eq_ignore_ascii_case(listener.name))
     }
 
-    /// What a listener speaks, in capitals.
+    /// The security protocol of a listener, in upper case.
     fn protocol(&self, listener: Listener<'_>) -> String {
         let pairs = parts(self.values.of("listener.security.protocol.map"));
         let mut pairs = pairs.filter_map(|pair| pair.split_once(':'));
@@ -188,19 +190,19 @@ impl<'a> Members<'a> {
         protocol.to_uppercase()
     }
 
-    /// Whether one wants what is not there between brokers.
+    /// Whether the listener uses SASL, which is not supported between brokers.
     fn has_login(&self, listener: Listener<'_>) -> bool {
         self.protocol(listener).starts_with("SASL")
     }
 
-    /// The listener of the controller becomes that for other brokers, with TLS where it has that.
+    /// The controller listener becomes the peer listener, with TLS if it uses TLS.
     fn controllers(&self) -> Option<Became> {
         let mut all = listeners(self.values.of(LISTENERS));
         let controller = all.find(|l| self.is_for_controllers(*l))?;
         if self.has_login(controller) {
             let reason = format!(
-                "{}: brokers do not log in with each other, they show certificates. Give the address \
-                 by --set {PEERS}=HOST:PORT, and set peer.tls to require",
+                "{}: brokers authenticate each other with TLS certificates, not SASL. Set the \
+                 address with --set {PEERS}=HOST:PORT, and set peer.tls to require",
                 controller.text
             );
             return Some(Became::refused(reason, Some(PEERS)));
@@ -209,7 +211,7 @@ impl<'a> Members<'a> {
         has_tls.then(|| Became::one("peer.tls", "require"))
     }
 
-    /// Whether a setting is for a listener that is not there any more.
+    /// Whether `name` is a per-listener setting of a controller listener.
     fn is_of_controllers(&self, name: &str) -> bool {
         let mut names = parts(self.values.of("controller.listener.names"));
         names.any(|listener| {
@@ -218,7 +220,7 @@ impl<'a> Members<'a> {
         })
     }
 
-    /// What becomes of a setting that it has of its own.
+    /// Translates a per-listener setting of a controller listener to its `peer.` counterpart.
     fn of_peers(&self, name: &str) -> Became {
         let setting = per_listener::without_listener(name).map(|(_, setting)| setting);
         let ours = setting.and_then(|setting| per_listener::find(&format!("peer.{setting}")));
@@ -232,7 +234,7 @@ impl<'a> Members<'a> {
         let (controllers, clients): (Vec<_>, Vec<_>) =
             all.partition(|l| self.is_for_controllers(*l));
         if clients.is_empty() {
-            let reason = "it has none for clients: add PLAINTEXT://:9092";
+            let reason = "there is no client listener: add PLAINTEXT://:9092";
             return Became::refused(reason, Some(LISTENERS));
         }
         let mut settings = vec![(LISTENERS.to_owned(), joined(&clients))];

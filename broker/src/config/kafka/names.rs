@@ -1,38 +1,41 @@
-//! Settings of Kafka's that have another name here, or none.
+//! Kafka settings that have a different name in Tidelog, or no counterpart.
 //!
-//! Whatever has the same name in both needs no entry, and neither does what nobody misses.
+//! Settings with the same name in both, and settings that are safe to ignore, need no entry.
 
 use crate::config::check::{broker_setting, nearest};
 use crate::config::table::BROKER;
 
-/// What a setting of Kafka's is here.
+/// The Tidelog counterpart of a Kafka setting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Counterpart {
-    /// The setting of that name.
+    /// The setting with this name.
     Named(&'static str),
-    /// It is always so, for this reason.
+    /// Tidelog always behaves this way, for the given reason.
     Always(&'static str),
-    /// To ignore it would be dangerous, for this reason, but for the values that ask for nothing.
+    /// Unsupported and dangerous to ignore, for the given reason, except with the listed values,
+    /// which enable nothing.
     Missing(&'static [&'static str], &'static str),
 }
 
 use Counterpart::{Always, Missing, Named};
 
-const NO_PEER_LOGIN: &str = "brokers do not log in with each other, but meet at peer.listener";
-const NO_KERBEROS: &str = "there is no login by Kerberos: leave it out, and see \
-                           sasl.enabled.mechanisms";
-/// What to do about Kafka's setting with users in it, whatever stands before its name.
-pub const USERS: &str = "users are in the cluster's metadata here, and not in settings: make one by \
-                         first.user=NAME:PASSWORD, the others with `tidelog user` or \
-                         kafka-configs.sh, and leave this out";
-/// The end of its name.
+const NO_PEER_LOGIN: &str =
+    "brokers do not use SASL with each other; they connect through peer.listener";
+const NO_KERBEROS: &str =
+    "Kerberos is not supported: remove this setting, and see sasl.enabled.mechanisms";
+/// The remedy for a JAAS configuration that contains users, whatever its prefix.
+pub const USERS: &str = "users are stored in the cluster's metadata, not in settings: create the first with \
+     first.user=NAME:PASSWORD and the others with `tidelog user` or kafka-configs.sh, and \
+     remove this setting";
+/// The suffix of the names of JAAS settings.
 pub const JAAS: &str = "sasl.jaas.config";
-const NO_POLICIES: &str = "no such rule would be kept here: leave it out if you can do without";
-const NO_CALLBACK: &str = "no class of yours runs here: leave it out, and give users and client ids \
-                           their quotas with kafka-configs";
-const NO_QUOTA: &str = "Kafka has dropped it, too: leave it out, and give the default client id a \
-                        quota with kafka-configs";
-const GONE: &str = "Kafka has dropped it, too: write it into listeners and advertised.listeners";
+const NO_POLICIES: &str = "policy classes are not supported, so the policy would not be enforced: remove this \
+     setting if that is acceptable";
+const NO_CALLBACK: &str = "quota callback classes are not supported: remove this setting, and set quotas for users \
+     and client ids with kafka-configs";
+const NO_QUOTA: &str = "Kafka has removed this setting too: remove it, and set a quota for the default client id \
+     with kafka-configs";
+const GONE: &str = "Kafka has removed this setting too: use listeners and advertised.listeners";
 const UNLIMITED: &str = "9223372036854775807";
 
 const NAMES: &[(&str, Counterpart)] = &[
@@ -45,7 +48,7 @@ const NAMES: &[(&str, Counterpart)] = &[
     ("client.quota.callback.class", Missing(&[""], NO_CALLBACK)),
     (
         "controller.listener.names",
-        Always("brokers talk to each other at peer.listener"),
+        Always("brokers connect to each other through peer.listener"),
     ),
     ("controller.quorum.bootstrap.servers", Named("seed.brokers")),
     ("controller.quorum.voters", Named("seed.brokers")),
@@ -57,25 +60,25 @@ const NAMES: &[(&str, Counterpart)] = &[
         "delete.topic.enable",
         Missing(
             &["", "true"],
-            "topics can always be deleted here: leave it out if that may be",
+            "topic deletion is always enabled: remove this setting if that is acceptable",
         ),
     ),
     ("host.name", Missing(&[""], GONE)),
     (
         "inter.broker.protocol.version",
-        Always("brokers go by the cluster's metadata.version"),
+        Always("brokers follow the cluster's metadata.version"),
     ),
     ("log.dir", Named("data.dir")),
     ("log.dirs", Named("data.dir")),
     ("node.id", Named("broker.id")),
     (
         "org.apache.kafka.sasl.oauthbearer.allowed.urls",
-        Always("it is for Java: sasl.oauthbearer.jwks.endpoint.url alone says whom brokers ask"),
+        Always("it applies only to Java; brokers contact only sasl.oauthbearer.jwks.endpoint.url"),
     ),
     ("port", Missing(&[""], GONE)),
     (
         "process.roles",
-        Always("every broker keeps the metadata as well"),
+        Always("every broker also acts as a controller"),
     ),
     (
         "quota.consumer.default",
@@ -89,8 +92,8 @@ const NAMES: &[(&str, Counterpart)] = &[
         "remote.log.storage.system.enable",
         Missing(
             &["", "false"],
-            "there is no tiered storage: records stay on the brokers' disks, so see that these \
-             are large enough, and leave it out",
+            "tiered storage is not supported: records stay on the brokers' disks, so make sure \
+             that these are large enough, and remove this setting",
         ),
     ),
     ("sasl.mechanism.controller.protocol", Always(NO_PEER_LOGIN)),
@@ -100,43 +103,43 @@ const NAMES: &[(&str, Counterpart)] = &[
     ),
     (
         "sasl.oauthbearer.scope.claim.name",
-        Always("rules say what a user may do, not the scopes of a token"),
+        Always("ACLs determine a user's permissions, not token scopes"),
     ),
     (
         "transaction.state.log.min.isr",
-        Always("a majority of the replicas has every record"),
+        Always("every record is stored on a majority of the replicas"),
     ),
 ];
 
-/// What stands for a setting that is none of ours, if anything does.
+/// The counterpart of a Kafka setting that Tidelog does not have under the same name.
 pub fn counterpart(name: &str) -> Option<Counterpart> {
     let (_, counterpart) = NAMES.iter().find(|(known, _)| *known == name)?;
     broker_setting(name).is_none().then_some(*counterpart)
 }
 
-/// What to do about a setting of Kafka's that stands where only ours can: in TOML, the environment
-/// and on the command line.
+/// The remedy for a Kafka-only setting in a source that accepts only Tidelog settings: TOML, the
+/// environment or the command line.
 pub fn instead_of(name: &str) -> Option<String> {
     let begins = |beginnings: &[&str]| beginnings.iter().any(|b| name.starts_with(b));
     Some(match counterpart(name) {
-        Some(Named(ours)) => format!("it is {ours} here"),
-        Some(Always(reason)) => format!("leave it out: {reason}"),
+        Some(Named(ours)) => format!("use {ours} instead"),
+        Some(Always(reason)) => format!("remove it: {reason}"),
         Some(Missing(_, reason)) => reason.to_owned(),
         None if broker_setting(name).is_some() => return None,
         None if name.ends_with(JAAS) => USERS.to_owned(),
         None if begins(&["sasl.kerberos."]) => NO_KERBEROS.to_owned(),
         None if begins(&["controller.", "sasl.", "zookeeper."]) => {
-            "it is Kafka's, and not needed here: leave it out".to_owned()
+            "this Kafka setting is not needed: remove it".to_owned()
         }
         None => return None,
     })
 }
 
-/// The setting that was probably meant by a name that neither Kafka nor we have.
+/// The setting that was probably meant by a name that is unknown to both Kafka and Tidelog.
 pub fn misspelt(name: &str) -> Option<&'static str> {
     let known = BROKER.iter().map(|s| s.name);
     let known = known.chain(NAMES.iter().map(|(name, _)| *name));
-    // Kafka has names that are none here and still resemble one.
+    // The threshold is tight because some valid Kafka names resemble Tidelog's.
     nearest(name, known).filter(|known| strsim::levenshtein(name, known) <= 2)
 }
 

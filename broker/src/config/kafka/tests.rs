@@ -3,7 +3,7 @@ use crate::config::ports::PeerTls;
 use crate::config::{BrokerConfig, Settings, cluster};
 use crate::metadata::MetadataImage;
 
-/// The settings that Kafka 4 is delivered with, for broker and controller in one.
+/// Kafka 4's default configuration for a combined broker and controller.
 const COMBINED: &str = "\
 process.roles=broker,controller
 node.id=1
@@ -31,7 +31,7 @@ log.segment.bytes=1073741824
 log.retention.check.interval.ms=300000
 ";
 
-/// The same for a broker alone, as far as it differs.
+/// The settings that differ in Kafka 4's default broker-only configuration.
 const BROKER: &str = "\
 process.roles=broker
 node.id=2
@@ -53,7 +53,7 @@ controller.listener.names=CONTROLLER
 log.dirs=/tmp/kraft-controller-logs
 ";
 
-/// What came with Kafka 3.
+/// Kafka 3's default configuration, in ZooKeeper mode.
 const ZOOKEEPER: &str = "\
 broker.id=0
 num.network.threads=3
@@ -66,7 +66,7 @@ group.initial.rebalance.delay.ms=0
 ";
 
 fn load(text: &str, set: &[&str]) -> Result<BrokerConfig, String> {
-    let dir = tempfile::tempdir().expect("temporary folder");
+    let dir = tempfile::tempdir().expect("temporary directory");
     let path = dir.path().join("server.properties");
     std::fs::write(&path, text).expect("write");
     let set: Vec<String> = set.iter().map(|s| (*s).to_owned()).collect();
@@ -76,7 +76,7 @@ fn load(text: &str, set: &[&str]) -> Result<BrokerConfig, String> {
 
 #[test]
 fn the_file_of_a_combined_node_makes_a_cluster_of_one() {
-    let config = load(COMBINED, &[]).expect("taken");
+    let config = load(COMBINED, &[]).expect("accepted");
     let fixed = &config.fixed;
     assert_eq!(fixed.listeners, "0.0.0.0:9092");
     assert_eq!(fixed.advertised_listeners, "localhost:9092");
@@ -109,7 +109,7 @@ fn combined_nodes_find_each_other_by_their_voters() {
              controller.quorum.voters=1@10.0.0.1:9093,2@10.0.0.2:9093,3@10.0.0.3:9093\n\
              listeners=PLAINTEXT://:9092,CONTROLLER://:9093\ncontroller.listener.names=CONTROLLER\n"
         );
-        (format!("node-{id}"), load(&text, &[]).expect("taken"))
+        (format!("node-{id}"), load(&text, &[]).expect("accepted"))
     };
     let nodes = [1, 2, 3].map(node);
     assert_eq!(cluster::disagreements(&nodes), Vec::<String>::new());
@@ -126,7 +126,7 @@ fn a_file_that_names_no_brokers_waits_for_their_names() {
         (BROKER, "line 1: process.roles"),
         (ZOOKEEPER, "line 6: zookeeper.connect"),
     ] {
-        let said = load(text, &[]).expect_err("nobody named");
+        let said = load(text, &[]).expect_err("no seed brokers");
         assert!(said.starts_with(&format!("FILE: {line}")), "{said}");
         assert!(said.contains("--set seed.brokers="), "{said}");
         assert_eq!(said.lines().count(), 1, "{said}");
@@ -135,7 +135,7 @@ fn a_file_that_names_no_brokers_waits_for_their_names() {
         let named = format!("{text}seed.brokers=7@10.0.0.7:9192\n");
         assert_eq!(load(&named, &[]).expect("named").seeds().len(), 1);
     }
-    // Kafka listens at every address unless it is told otherwise.
+    // Kafka binds all interfaces by default.
     let alone = load(ZOOKEEPER, &["seed.brokers="]).expect("a cluster of its own");
     assert_eq!(alone.fixed.listeners, "0.0.0.0:9092");
     assert_eq!(alone.broker_id().0, 0);
@@ -156,7 +156,7 @@ fn what_would_be_dangerous_to_leave_out_is_refused() {
     for (line, reason) in [
         (
             "listeners=SASL_PLAINTEXT://:9092\nsasl.enabled.mechanisms=GSSAPI",
-            "no login by Kerberos",
+            "Kerberos (GSSAPI) is not supported",
         ),
         (
             "listener.name.in.plain.sasl.jaas.config=x required user_ann=\"secret\";",
@@ -175,17 +175,17 @@ fn what_would_be_dangerous_to_leave_out_is_refused() {
         ("authorizer.class.name=com.example.Rules", "must be"),
         (
             "client.quota.callback.class=com.example.Quotas",
-            "no class of yours",
+            "callback classes are not supported",
         ),
         (
             "create.topic.policy.class.name=com.example.Names",
-            "no such rule",
+            "policy classes are not supported",
         ),
-        ("delete.topic.enable=false", "always be deleted"),
+        ("delete.topic.enable=false", "always enabled"),
         ("unclean.leader.election.enable=true", "must be false"),
         ("log.dirs=/disk1,/disk2", "such as /disk1"),
         ("log.dirs=${env:DATA}", "TIDELOG_DATA_DIR"),
-        ("broker.rack=a\nlog.dirs=\"/data\"", "leave them out"),
+        ("broker.rack=a\nlog.dirs=\"/data\"", "remove them"),
         ("node.id=one", "whole number"),
         ("broker.id=2\nnode.id=3", "node.id is 3"),
         (
@@ -241,7 +241,7 @@ fn harmless_values_of_dangerous_settings_ask_for_nothing() {
                 metric.reporters=\nbroker.id=-1\nnode.id=4\nlog.dir=/a\nlog.dirs=/b\n\
                 queued.max.request.bytes=-1\n\
                 log.cleaner.io.max.bytes.per.second=1.7976931348623157E308\n";
-    let config = load(text, &[]).expect("taken");
+    let config = load(text, &[]).expect("accepted");
     assert_eq!(config.broker_id().0, 4);
     assert_eq!(config.fixed.data_dir, "/b");
     assert_eq!(
@@ -268,13 +268,13 @@ fn hours_and_minutes_count_as_in_kafka() {
 #[test]
 fn slips_are_told_and_the_last_of_a_name_counts() {
     let text = "num.partitions=2\nnum.partition=5\n\nnum.partitions : 3\n";
-    let config = load(text, &[]).expect("taken");
+    let config = load(text, &[]).expect("accepted");
     assert_eq!(config.given("num.partitions"), Some("3"));
     assert_eq!(
         slips(&config.kafkas).as_deref(),
         Some(
-            "line 1: num.partitions: line 4 has it again, and counts; \
-             line 2: num.partition: left out: did you mean num.partitions?"
+            "line 1: num.partitions: overridden by line 4; line 2: num.partition: ignored: did \
+             you mean num.partitions?"
         )
     );
 }

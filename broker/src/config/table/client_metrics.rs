@@ -1,4 +1,4 @@
-//! Settings of subscriptions to the metrics of clients.
+//! Settings of client metrics subscriptions.
 
 use super::{Kind, TopicSetting};
 
@@ -21,21 +21,22 @@ pub const INTERVAL_MS: TopicSetting = setting(
     "interval.ms",
     Kind::Int(100, 3_600_000),
     "300000",
-    "how often a client sends its metrics; the shortest counts where several subscriptions are for it",
+    "how often a client pushes its metrics; if several subscriptions match a client, the \
+     shortest interval applies",
 );
 pub const MATCH: TopicSetting = setting(
     "match",
     Kind::List,
     "",
-    "whose metrics: pairs of a selector and a regular expression, as `client_id=app-.*`, that are all to \
-     match; none: all clients",
+    "the clients to match: pairs of a selector and a regular expression, such as \
+     `client_id=app-.*`, all of which must match; empty: all clients",
 );
 pub const METRICS: TopicSetting = setting(
     "metrics",
     Kind::List,
     "",
-    "which metrics: how their names begin, as `org.apache.kafka.producer.`; `*`: all",
+    "metric name prefixes, such as `org.apache.kafka.producer.`; `*`: all metrics",
 );
 
-/// Settings of a subscription, by name.
+/// Subscription settings, sorted by name.
 pub const CLIENT_METRICS: &[TopicSetting] = &[INTERVAL_MS, MATCH, METRICS];

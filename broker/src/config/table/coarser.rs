@@ -1,4 +1,4 @@
-//! Broker settings in coarser units: they count where the finer one is not set.
+//! Synonyms of broker settings in coarser units. They apply if the finer setting is not set.
 
 use super::entries::broker_name;
 
@@ -10,7 +10,7 @@ const JITTER_HOURS: &str = broker_name("log.roll.jitter.hours");
 const ROLL_MS: &str = broker_name("log.roll.ms");
 const ROLL_HOURS: &str = broker_name("log.roll.hours");
 
-/// Each with its milliseconds, the finest first.
+/// The synonyms of each setting with their units in milliseconds, finest first.
 const COARSER: &[(&str, &[(&str, i64)])] = &[
     (
         RETENTION_MS,
@@ -20,7 +20,7 @@ const COARSER: &[(&str, &[(&str, i64)])] = &[
     (ROLL_MS, &[(ROLL_HOURS, 3_600_000)]),
 ];
 
-/// The settings in coarser units that count where `name` is not set, the finest first.
+/// The synonyms in coarser units that apply if `name` is not set, finest first.
 pub fn coarser(name: &str) -> &'static [(&'static str, i64)] {
     let below = |(finest, coarser): &(&str, &'static [(&'static str, i64)])| {
         if *finest == name {

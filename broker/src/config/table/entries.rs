@@ -1,24 +1,24 @@
-//! How settings are written down: one entry each, from which come its row in a table, its field,
-//! and how that is read.
+//! The syntax of the settings tables. Each entry generates a table row, a typed field and the code
+//! that parses it.
 //!
 //! ```text
-//! /// what it means, for the documentation as well
+//! /// description, also used in the documentation
 //! num_partitions: i32 = 1, COUNT, "num.partitions";
 //! ```
 //!
-//! are a field, its type and default, what values the setting takes, and its name; behind it stands
-//! the broker setting that the default comes from, if there is one. An entry does not compile where
-//! the field is not named like the setting, or its type has no room for a value.
+//! An entry has the field, its type and default, the accepted values, and the setting's name. It
+//! may end with the broker setting that provides the default. An entry does not compile if the
+//! field is not named after the setting, or if its type cannot hold every accepted value.
 
 use super::{BROKER, Kind, Scope, Setting, TopicSetting};
 
-/// An entry, whatever it is a setting of.
+/// An entry in any of the tables.
 pub struct Entry {
     pub name: &'static str,
     pub kind: Kind,
     pub default: &'static str,
     pub doc: &'static str,
-    /// Where the default comes from: one or none.
+    /// The broker setting that provides the default; at most one.
     pub broker: &'static [&'static str],
 }
 
@@ -40,7 +40,7 @@ macro_rules! settings {
             )+
         }
 
-        /// The entries, by name.
+        /// The entries, sorted by name.
         pub const $table: &[$row] = &[$($make(&$crate::config::table::entries::Entry {
             name: $name,
             kind: $kind,
@@ -51,8 +51,8 @@ macro_rules! settings {
 
         $(const _: () = {
             use $crate::config::{table::entries::is_field_of, value::Value};
-            assert!(is_field_of($name, stringify!($field)), "the field is named like the setting");
-            assert!(<$type as Value>::TAKES.all_of($kind), "the type has room for all values");
+            assert!(is_field_of($name, stringify!($field)), "the field must be named after the setting");
+            assert!(<$type as Value>::TAKES.all_of($kind), "the type must be able to hold all accepted values");
         };)+
 
         impl Default for $values {
@@ -76,12 +76,12 @@ macro_rules! settings {
 }
 pub(super) use settings;
 
-/// A setting in the broker's file only.
+/// A broker setting that is fixed at startup.
 pub const fn fixed(entry: &Entry) -> Setting {
     broker(entry, Scope::Static)
 }
 
-/// A setting that can change at run time.
+/// A broker setting that can change at runtime.
 pub const fn dynamic(entry: &Entry) -> Setting {
     broker(entry, Scope::Dynamic)
 }
@@ -110,7 +110,8 @@ pub const fn topic(entry: &Entry) -> TopicSetting {
     }
 }
 
-/// `name`, which has to be one of a broker setting: in a constant, a misspelt one does not compile.
+/// Returns `name`, which must be a broker setting. In a constant, a misspelled name fails to
+/// compile.
 pub const fn broker_name(name: &'static str) -> &'static str {
     let mut at = 0;
     while at < BROKER.len() {
@@ -122,7 +123,7 @@ pub const fn broker_name(name: &'static str) -> &'static str {
     panic!("there is no such broker setting")
 }
 
-/// Text as it is, without the quotes of a literal.
+/// Strips the quotes from a string literal; other literals are returned unchanged.
 pub const fn unquoted(literal: &'static str) -> &'static str {
     match literal.as_bytes() {
         [b'"', .., b'"'] => literal.split_at(literal.len() - 1).0.split_at(1).1,
@@ -148,7 +149,7 @@ const fn is_same(a: &str, b: &str) -> bool {
     !is_before(a, b) && !is_before(b, a)
 }
 
-/// Both tables as one, by name as each of them is.
+/// Merges two tables that are sorted by name.
 pub const fn merged<const N: usize>(a: &[Setting], b: &[Setting]) -> [Setting; N] {
     let mut all = [a[0]; N];
     let (mut i, mut j) = (0, 0);
