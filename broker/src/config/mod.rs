@@ -387,7 +387,7 @@ mod tests {
     #[test]
     fn a_mistake_in_a_file_is_told_with_its_line() {
         for (file, env, expected) in [
-            ("\n\nnode.id = 1", None, "line 3); it is broker.id here"),
+            ("\n\nnode.id = 1", None, "line 3); use broker.id instead"),
             ("num.partitions = 'many'", None, "line 1): must be"),
             (
                 "broker.id = 1\nbroker.maintenance = true",
