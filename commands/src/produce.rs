@@ -1,9 +1,9 @@
-//! `tidelog produce`: every line is a record, or one argument is, or a whole file.
+//! `tidelog produce`: writes each input line, a single argument or a whole file as a record.
 //!
-//! `source` says where records come from: `input` reads whole lines ahead, `encoding` tells what
-//! they are saved in, `lines` makes records of those in a `line_set`, and `json` does of what
-//! `consume` printed. `run` sends them. When one ends early, which `interrupts` may ask for,
-//! `resume` knows how another can go on. `meter` and `new_topic` tell a person what happens.
+//! `source` selects the input. `input` reads ahead in whole lines and detects their encoding,
+//! `lines` turns the lines in a `line_set` into records, and `json` parses the output of `consume`.
+//! `run` sends the records. If a run ends early, for example on an interrupt, `resume` works out
+//! how to continue. `meter` and `new_topic` report progress and auto-created topics.
 
 mod input;
 mod json;
@@ -43,55 +43,55 @@ use tidelog_client::{Acks, Compression, Header, Operation, Producer, ProducerCon
 pub struct Produce {
     #[command(flatten)]
     target: Target,
-    /// The topic to write to; the brokers may make it if there is none
+    /// Topic to write to; the brokers may create it if it does not exist
     topic: String,
-    /// Write this as one record; without it every line of standard input is one
+    /// Value of a single record; without it, each line of standard input is a record
     #[arg(allow_negative_numbers = true, conflicts_with_all = OF_LINES)]
     value: Option<String>,
-    /// Read lines from this file, not from standard input
+    /// Read lines from this file instead of standard input
     #[arg(long, value_name = "FILE", conflicts_with_all = ["value", "tombstone"])]
     file: Option<PathBuf>,
-    /// Write all of the input as one record, byte for byte: a document, or a picture
+    /// Write the entire input unchanged as one record, for example a document or an image
     #[arg(long, conflicts_with_all = ["value", "tombstone"], conflicts_with_all = OF_LINES)]
     whole: bool,
-    /// What a line is
+    /// Input format
     #[arg(long, value_enum, default_value = "lines")]
     input: Input,
-    /// Write each record to the partition that it was printed with by `consume`
+    /// Write each record to the partition named in the output of `consume`
     #[arg(long, conflicts_with = "partition")]
     keep_partitions: bool,
-    /// What stands between key and value on each line; \t and other escapes are known
+    /// Separator between key and value on each line; \t and other escapes are supported
     #[arg(long, short = 'K', value_name = "TEXT", value_parser = separator)]
     key_separator: Option<Separator>,
-    /// A key or value on a line that is this text is none: with a key, no value is a tombstone
+    /// Text that stands for a null key or value; a key with a null value is a tombstone
     #[arg(long, value_name = "TEXT")]
     null: Option<String>,
-    /// Leave out so many lines at the beginning: a heading, or what an earlier run has written
+    /// Skip this many lines at the start, such as a header or lines written by an earlier run
     #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
     skip_lines: u64,
-    /// Read these lines only, such as 6,8- for the sixth and all from the eighth on
+    /// Read only these lines, such as 6,8- for line 6 and all lines from 8 on
     #[arg(long, value_name = "LIST", conflicts_with = "skip_lines")]
     lines: Option<LineSet>,
-    /// Take the bytes between line feeds as they are: byte-order marks and carriage returns belong
-    /// to them, and UTF-16 is not made UTF-8
+    /// Keep the bytes between line feeds unchanged: do not strip byte-order marks or carriage
+    /// returns, and do not convert UTF-16 to UTF-8
     #[arg(long)]
     raw: bool,
-    /// The key of the record, or of every line
+    /// Key of the record, or of every line
     #[arg(long, short, value_name = "TEXT", conflicts_with = "key_separator")]
     key: Option<String>,
-    /// Write one record without a value: a compacted topic forgets the key
+    /// Write one record with a null value, which deletes the key from a compacted topic
     #[arg(long, requires = "key", conflicts_with = "value", conflicts_with_all = OF_LINES)]
     tombstone: bool,
-    /// A header for every record, as NAME=VALUE or NAME:VALUE; may be given several times
+    /// Header for every record, as NAME=VALUE or NAME:VALUE. Can be repeated
     #[arg(long, short = 'H', value_name = "NAME=VALUE", value_parser = header)]
     header: Vec<(String, String)>,
-    /// When the record was made, if not now: 2026-11-25T13:30:00Z, or milliseconds since 1970
+    /// Record timestamp, as 2026-11-25T13:30:00Z or milliseconds since 1970; defaults to now
     #[arg(long, value_name = "TIME", value_parser = timestamp)]
     timestamp: Option<i64>,
-    /// Who must have a record: all replicas in sync, the leader, or nobody
+    /// Acknowledgements to wait for: all in-sync replicas, the leader, or none
     #[arg(long, value_enum, default_value = "all")]
     acks: AcksArg,
-    /// How batches of records are compressed
+    /// Batch compression
     #[arg(
         long,
         short = 'z',
@@ -104,7 +104,7 @@ pub struct Produce {
     partition: Option<i32>,
 }
 
-/// What says how to read lines, and so does not go with a single record.
+/// Options for reading lines, which conflict with writing a single record.
 const OF_LINES: [&str; 7] = [
     "input",
     "keep_partitions",
@@ -117,9 +117,9 @@ const OF_LINES: [&str; 7] = [
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Input {
-    /// A value, with a key before it if there is a --key-separator
+    /// One value per line, preceded by a key if --key-separator is given
     Lines,
-    /// An object as `tidelog consume --output json` prints it
+    /// One object per line, as printed by `tidelog consume --output json`
     Json,
 }
 
@@ -137,12 +137,12 @@ struct Separator(Vec<u8>);
 
 fn separator(text: &str) -> Result<Separator, String> {
     match unescape(text)? {
-        bytes if bytes.is_empty() => Err("is empty".to_owned()),
+        bytes if bytes.is_empty() => Err("must not be empty".to_owned()),
         bytes => Ok(Separator(bytes)),
     }
 }
 
-/// With a colon where there is no equals sign, as HTTP and other tools have it.
+/// Parses a header. Without an equals sign, a colon is the separator, as in HTTP and other tools.
 fn header(text: &str) -> Result<(String, String), String> {
     match text.split_once(':') {
         Some((name, value)) if !text.contains('=') && !name.is_empty() => {
@@ -156,12 +156,13 @@ fn timestamp(text: &str) -> Result<i64, String> {
     let number = text.strip_prefix('@').unwrap_or(text).parse().ok();
     let ms = number.or_else(|| date_time::parse_ms(text));
     ms.filter(|&ms| ms >= 0)
-        .ok_or_else(|| "give a time since 1970, such as 2026-11-25T13:30:00Z".to_owned())
+        .ok_or_else(|| "expected a time after 1970, such as 2026-11-25T13:30:00Z".to_owned())
 }
 
-/// The longest line fits, with a key and headers: the topic says whether it takes it.
+/// Large enough for the longest line with its key and headers, so that only the topic's limit
+/// applies.
 const BUFFER_BYTES: usize = LINE_BYTES_MAX + (1 << 20);
-/// The exit code of what Ctrl-C ended, as shells have it.
+/// The conventional shell exit code after Ctrl-C.
 const INTERRUPTED: i32 = 130;
 
 impl Produce {
@@ -182,14 +183,14 @@ impl Produce {
         Ok(())
     }
 
-    /// Says whether it was interrupted.
+    /// Sends the records and returns whether the run was interrupted.
     async fn send(&self) -> Result<bool> {
         let source = Source::open(self)?;
         let client = self.target.client()?;
         let producer = Producer::new(client.clone(), self.config()).await?;
         let missing = Missing::find(&client, &self.topic).await;
         if source.is_typed() {
-            eprintln!("tidelog: every line is a record; Ctrl-D ends");
+            eprintln!("tidelog: each line is a record; press Ctrl-D to finish");
         }
         if let Some(name) = self
             .value
@@ -197,7 +198,8 @@ impl Produce {
             .filter(|text| Path::new(text).is_file())
         {
             eprintln!(
-                "tidelog: the record is {name:?} itself; --file {name} writes the lines of that file"
+                "tidelog: the record value is the text {name:?}; use --file {name} to write \
+                 the lines of that file"
             );
         }
         let mut interrupts = Interrupts::new()?;
@@ -206,23 +208,24 @@ impl Produce {
             sent = run.send(source) => (sent, false),
             () = interrupts.next() => (Ok(()), true),
         };
-        // What was sent before a bad line is still written.
+        // Records sent before an invalid line are still flushed.
         let flushed = run.flush(&mut interrupts, &mut is_interrupted).await;
         run.end(sent.and(flushed), is_interrupted)?;
         Ok(is_interrupted)
     }
 
-    /// What is wrong with options that do not go with others.
+    /// Describes a conflict between options, if there is one.
     fn conflict(&self) -> Option<&'static str> {
         let of_text = self.key.is_some() || self.key_separator.is_some() || self.null.is_some();
         match self.input {
             Input::Json if of_text => Some(
-                "--input json finds keys and nulls in the lines; leave out --key, --key-separator \
+                "--input json reads keys and nulls from each line; omit --key, --key-separator \
                  and --null",
             ),
-            Input::Lines if self.keep_partitions => {
-                Some("--keep-partitions goes with --input json; other lines name no partition")
-            }
+            Input::Lines if self.keep_partitions => Some(
+                "--keep-partitions requires --input json, because plain lines have no \
+                     partition",
+            ),
             _ => None,
         }
     }

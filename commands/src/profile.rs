@@ -1,7 +1,7 @@
-//! Profiles: clusters by name, in a file, so that a command says `--profile prod` instead of
-//! addresses and passwords. Here they are read; [`login`] has what they say of TLS and logins,
-//! [`options`] the same from the command line, [`foreign`] from files of other clients, and
-//! [`manage`] the commands that make and choose profiles.
+//! Profiles: named cluster connections in a file, so that a command takes `--profile prod` instead
+//! of addresses and passwords. This module reads them. [`login`] holds their TLS and SASL settings,
+//! [`options`] the equivalent command-line options, [`foreign`] imports other clients' files, and
+//! [`manage`] has the commands that create and select profiles.
 //!
 //! The file is `$TIDELOG_PROFILES`, else `tidelog/profiles.toml` under `$XDG_CONFIG_HOME` or
 //! `~/.config`:
@@ -19,7 +19,7 @@
 //!
 //! [profiles.cloud]
 //! bootstrap = "kafka.example.com:9093"
-//! tls = {}   # whom the system trusts
+//! tls = {}   # use the system's trust store
 //!
 //! [profiles.cloud.sasl]
 //! mechanism = "OAUTHBEARER"
@@ -47,13 +47,13 @@ use tidelog_client::ClientConfig;
 #[derive(Debug, Default, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Profiles {
-    /// Taken when a command names neither a profile nor addresses.
+    /// Used when a command specifies neither a profile nor addresses.
     default: Option<String>,
     #[serde(default)]
     profiles: BTreeMap<String, Profile>,
 }
 
-/// One cluster.
+/// The connection settings for one cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Profile {
@@ -62,7 +62,7 @@ pub struct Profile {
     sasl: Option<SaslProfile>,
 }
 
-/// Where the file is.
+/// The path of the profiles file.
 fn place() -> Option<PathBuf> {
     let var = |name| std::env::var_os(name).filter(|value| !value.is_empty());
     if let Some(file) = var("TIDELOG_PROFILES") {
@@ -73,10 +73,10 @@ fn place() -> Option<PathBuf> {
     Some(config?.join("tidelog/profiles.toml"))
 }
 
-/// The profile of that name, or the default one; none when there is no name and no default.
+/// Loads the named profile or the default one; `None` if there is neither a name nor a default.
 ///
 /// # Errors
-/// When the file cannot be read, or has no such profile.
+/// Fails if the file cannot be read or has no such profile.
 pub fn load(name: Option<&str>) -> Result<Option<Profile>> {
     let Some(file) = place() else {
         return match name {
@@ -89,8 +89,8 @@ pub fn load(name: Option<&str>) -> Result<Option<Profile>> {
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => match name {
             None => return Ok(None),
             Some(name) => bail!(
-                "no profile {name:?}: {} does not exist; `tidelog profile add {name} --bootstrap \
-                 HOST:PORT` makes it",
+                "no profile {name:?}: {} does not exist; `tidelog profile add {name} \
+                 --bootstrap HOST:PORT` creates it",
                 file.display()
             ),
         },
@@ -115,18 +115,23 @@ impl Profiles {
             return Ok(Some(profile.clone()));
         }
         if self.profiles.is_empty() {
-            bail!("no profile {name:?}, nor any other; `tidelog profile add` makes one");
+            bail!(
+                "no profile {name:?}: no profiles are defined; `tidelog profile add` creates one"
+            );
         }
         let known: Vec<&str> = self.profiles.keys().map(String::as_str).collect();
-        bail!("no profile {name:?}; there are: {}", known.join(", "))
+        bail!(
+            "no profile {name:?}; available profiles: {}",
+            known.join(", ")
+        )
     }
 }
 
 impl Profile {
-    /// Adds what the profile says of TLS and SASL.
+    /// Applies the profile's TLS and SASL settings to `client`.
     ///
     /// # Errors
-    /// When files cannot be read or used.
+    /// Fails if a referenced file is unreadable or invalid.
     pub fn secure(&self, mut client: ClientConfig) -> Result<ClientConfig> {
         if let Some(tls) = &self.tls {
             client = client.with_tls(tls.load()?);
@@ -137,7 +142,7 @@ impl Profile {
         Ok(client)
     }
 
-    /// Who logs in, where a name says it.
+    /// The SASL user name, if the profile authenticates with one.
     pub fn user(&self) -> Option<&str> {
         let sasl = self.sasl.as_ref()?;
         sasl.user.as_deref().filter(|_| !sasl.delegation_token)

@@ -8,13 +8,13 @@ use tidelog_text::TextError;
 use tidelog_text::encoding::{Encoding, Utf16, recognise};
 use tokio::sync::mpsc;
 
-/// A line longer than this is refused rather than held in memory.
+/// A longer line is rejected rather than held in memory.
 pub const LINE_BYTES_MAX: usize = 64 << 20;
 const BLOCK_BYTES: usize = 256 << 10;
-/// To tell the encoding.
+/// The number of bytes read at a time to detect the encoding.
 const FIRST_BYTES: usize = 64;
 
-/// A line that is not held in memory; nothing of it was sent.
+/// The error for a line that is too long to buffer. No part of it was sent.
 #[derive(Debug)]
 pub struct LongLine;
 
@@ -22,25 +22,25 @@ impl fmt::Display for LongLine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "it is longer than {LINE_BYTES_MAX} bytes; nothing of it was sent"
+            "the line is longer than {LINE_BYTES_MAX} bytes and was not sent"
         )
     }
 }
 
 impl std::error::Error for LongLine {}
 
-/// Lines that end in it, but for the last of the input.
+/// A block of complete lines. Only the last line of the input may lack its line feed.
 pub struct Block {
     pub text: Bytes,
-    /// Of the input, up to its end or a little further.
+    /// Input bytes read so far, which may extend slightly past this block.
     pub read_bytes: u64,
 }
 
-/// Reads until the end or until nobody wants more. Unless `raw`, UTF-16 is made UTF-8, and a
-/// byte-order mark is left out.
+/// Reads until the end of the input or until the receiver is dropped. Unless `raw`, converts UTF-16
+/// to UTF-8 and strips a byte-order mark.
 ///
 /// # Errors
-/// When the input cannot be read, or a line of it makes no sense; blocks before it are sent.
+/// Fails if the input cannot be read or a line is invalid. Earlier blocks have been sent by then.
 pub fn read_blocks(input: impl Read, raw: bool, blocks: &mpsc::Sender<Block>) -> Result<()> {
     let mut decoded = Decoded::open(input, raw)?;
     let mut buffer = BytesMut::new();
@@ -48,7 +48,7 @@ pub fn read_blocks(input: impl Read, raw: bool, blocks: &mpsc::Sender<Block>) ->
         let filled = buffer.len();
         if !decoded.read(&mut buffer)? {
             if !buffer.is_empty() {
-                // Nobody may listen any more; then somebody else tells why.
+                // The receiver may be gone, in which case it reports its own error.
                 let _ = blocks.blocking_send(decoded.block(buffer));
             }
             return Ok(());
@@ -67,10 +67,10 @@ pub fn read_blocks(input: impl Read, raw: bool, blocks: &mpsc::Sender<Block>) ->
     }
 }
 
-/// The input as it is to be sent.
+/// The input after decoding.
 struct Decoded<R> {
     input: Chain<Cursor<Vec<u8>>, Take<R>>,
-    /// None when bytes stay as they are.
+    /// `None` if the bytes pass through unchanged.
     decoder: Option<Utf16>,
     undecoded: Vec<u8>,
     read_bytes: u64,
@@ -85,7 +85,7 @@ impl<R: Read> Decoded<R> {
         } else {
             find_decoder(&mut input, &mut first, &mut is_all)?
         };
-        // Who has typed that a terminal's input ends is not asked again.
+        // Do not read again after end of file, because a terminal would wait for another Ctrl-D.
         let rest = input.take(if is_all { 0 } else { u64::MAX });
         Ok(Decoded {
             input: Cursor::new(first).chain(rest),
@@ -102,7 +102,7 @@ impl<R: Read> Decoded<R> {
         }
     }
 
-    /// Appends what comes next to `out`; false at the end.
+    /// Appends the next chunk to `out`. Returns `false` at the end of the input.
     fn read(&mut self, out: &mut BytesMut) -> Result<bool> {
         let Some(decoder) = &mut self.decoder else {
             let filled = out.len();
@@ -123,7 +123,8 @@ impl<R: Read> Decoded<R> {
     }
 }
 
-/// Reads as much as tells the encoding, which may be all. What of it is text is left in `first`.
+/// Reads enough to detect the encoding, possibly the whole input. Leaves the bytes after the
+/// byte-order mark in `first`.
 fn find_decoder(
     input: &mut impl Read,
     first: &mut Vec<u8>,
@@ -142,7 +143,8 @@ fn find_decoder(
         Encoding::Utf16 { high_first } => {
             if start.mark_bytes == 0 {
                 eprintln!(
-                    "tidelog: the input looks like UTF-16 and is read so; --raw takes its bytes as they are"
+                    "tidelog: the input looks like UTF-16 and is decoded as such; use --raw to \
+                     keep its bytes unchanged"
                 );
             }
             Ok(Some(Utf16::new(high_first)))
@@ -150,7 +152,7 @@ fn find_decoder(
     }
 }
 
-/// Appends up to `bytes_max` bytes, and says how many; 0 at the end.
+/// Appends up to `bytes_max` bytes and returns their number; 0 at the end of the input.
 fn read_more(input: &mut impl Read, out: &mut Vec<u8>, bytes_max: usize) -> Result<usize> {
     let filled = out.len();
     out.resize(filled + bytes_max, 0);
@@ -163,7 +165,7 @@ fn read_more(input: &mut impl Read, out: &mut Vec<u8>, bytes_max: usize) -> Resu
 pub mod tests {
     use super::*;
 
-    /// Gives its bytes in pieces of a few.
+    /// A reader that returns its bytes in small chunks.
     pub struct Pieces(pub Vec<u8>, pub usize);
 
     impl Read for Pieces {
@@ -188,7 +190,7 @@ pub mod tests {
                 all.extend_from_slice(&block.text);
                 assert!(block.read_bytes >= all.len() as u64);
             }
-            assert_eq!(all, text, "in pieces of {piece}");
+            assert_eq!(all, text, "in chunks of {piece}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Reads back what `tidelog consume --output json` prints, one object a line.
+//! Parses the output of `tidelog consume --output json`, one object per line.
 
 use anyhow::{Context, Error, Result, anyhow};
 use base64::Engine;
@@ -7,13 +7,13 @@ use bytes::Bytes;
 use serde::{Deserialize, Deserializer};
 use tidelog_client::{Header, Record};
 
-/// A record as it is printed. Bytes that are no UTF-8 stand under a name that ends with `_base64`.
+/// A record as printed. Bytes that are not UTF-8 are in a field with the suffix `_base64`.
 #[derive(Deserialize)]
 struct Printed {
     key: Option<String>,
     key_base64: Option<String>,
-    /// Whether there is one is another question than whether it is null: an object without a value
-    /// is no record, and must not become a tombstone.
+    /// An absent value differs from a null one: an object without `value` is invalid and must not
+    /// become a tombstone.
     #[serde(default, deserialize_with = "present")]
     value: Option<Option<String>>,
     value_base64: Option<String>,
@@ -34,14 +34,15 @@ fn present<'de, D: Deserializer<'de>>(value: D) -> Result<Option<Option<String>>
     Option::deserialize(value).map(Some)
 }
 
-/// The record of a line, with what all have in `common`; for its partition only if that is wanted.
+/// Parses a line into a record, with the fields of `common` applied. The line's partition is used
+/// only with `keep_partition`.
 ///
 /// # Errors
-/// When the line is no such object.
+/// Fails if the line is not such an object.
 pub fn record(line: &[u8], common: &Record, keep_partition: bool) -> Result<Record> {
     let printed: Printed = serde_json::from_slice(line).map_err(describe)?;
     if printed.value.is_none() && printed.value_base64.is_none() {
-        return Err(anyhow!("there is no \"value\", which may be null"));
+        return Err(anyhow!("missing field \"value\" (it may be null)"));
     }
     let headers = printed.headers.into_iter().map(|header| {
         Ok(Header {
@@ -51,7 +52,7 @@ pub fn record(line: &[u8], common: &Record, keep_partition: bool) -> Result<Reco
     });
     let mut headers = headers.collect::<Result<Vec<_>>>()?;
     headers.extend_from_slice(&common.headers);
-    // Records of the oldest formats have no time, which is printed as -1.
+    // Records in the oldest formats have no timestamp, which is printed as -1.
     let timestamp_ms = printed.timestamp_ms.filter(|&ms| ms >= 0);
     Ok(Record {
         topic: common.topic.clone(),
@@ -70,16 +71,16 @@ fn bytes(text: Option<String>, base64: Option<String>) -> Result<Option<Bytes>> 
         return Ok(text.map(Bytes::from));
     };
     let bytes = BASE64.decode(&base64);
-    let bytes = bytes.with_context(|| format!("{base64:?} is no Base64"))?;
+    let bytes = bytes.with_context(|| format!("{base64:?} is not valid Base64"))?;
     Ok(Some(bytes.into()))
 }
 
-/// The line is known better to the caller than to the parser, which sees one only.
+/// Drops the parser's line number, which is always 1; the caller knows the real one.
 fn describe(error: serde_json::Error) -> Error {
     let text = error.to_string();
     let what = text.split(" at line ").next().unwrap_or(&text);
     anyhow!(
-        "column {}: {what}; this takes what `tidelog consume --output json` prints",
+        "column {}: {what}; expected the format of `tidelog consume --output json`",
         error.column()
     )
 }
@@ -114,10 +115,10 @@ mod tests {
     #[test]
     fn other_objects_are_refused() {
         for (line, told) in [
-            (r#"{"user":"ann"}"#, "there is no \"value\""),
+            (r#"{"user":"ann"}"#, "missing field \"value\""),
             (r#"{"value":{"user":"ann"}}"#, "column 9: invalid type: map"),
             (r#"{"value":"a"} x"#, "column 15: trailing characters"),
-            (r#"{"value_base64":"?"}"#, "\"?\" is no Base64"),
+            (r#"{"value_base64":"?"}"#, "\"?\" is not valid Base64"),
             ("ann", "consume --output json"),
         ] {
             let error = format!("{:#}", read(line).unwrap_err());

@@ -1,17 +1,17 @@
-//! Some lines of an input, by their numbers.
+//! A set of input line numbers.
 
 use std::fmt;
 use std::iter::once;
 use std::ops::Range;
 use std::str::FromStr;
 
-/// Lines counted from 1, in ranges that ascend and do not touch. Read and shown as `cut` has it:
-/// `6,8-10,12-`.
+/// Line numbers from 1, as ascending, non-adjacent ranges. Parsed and displayed in the syntax of
+/// `cut`: `6,8-10,12-`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LineSet(Vec<Range<u64>>);
 
 impl LineSet {
-    /// All from this line on.
+    /// All lines from `line` on.
     pub fn from(line: u64) -> LineSet {
         LineSet(once(line..u64::MAX).collect())
     }
@@ -20,7 +20,7 @@ impl LineSet {
         self.0.first().map(|range| range.start)
     }
 
-    /// How many ranges there are.
+    /// The number of ranges.
     pub fn pieces(&self) -> usize {
         self.0.len()
     }
@@ -34,13 +34,13 @@ impl LineSet {
         self.0.get(at).is_some_and(|range| range.contains(&line))
     }
 
-    /// Whether none of them comes after `line`.
+    /// Whether the set has no line after `line`.
     pub fn ends_at(&self, line: u64) -> bool {
         self.0.last().is_none_or(|last| last.end <= line + 1)
     }
 
     pub fn insert(&mut self, lines: Range<u64>) {
-        // Those that it touches become one with it.
+        // Merge with overlapping and adjacent ranges.
         let from = self.0.partition_point(|range| range.end < lines.start);
         let to = self.0.partition_point(|range| range.start <= lines.end);
         let touched = self.0.get(from..to).unwrap_or_default();
@@ -76,7 +76,7 @@ impl FromStr for LineSet {
     type Err = String;
 
     fn from_str(text: &str) -> Result<LineSet, String> {
-        let wrong = || "give numbers from 1 on, and ranges of them, such as 6,8-10,12-".to_owned();
+        let wrong = || "expected line numbers from 1 or ranges, such as 6,8-10,12-".to_owned();
         let number = |text: &str| text.parse().ok().filter(|&n: &u64| n > 0 && n < u64::MAX);
         let mut set = LineSet::default();
         for piece in text.split(',') {

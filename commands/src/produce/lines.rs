@@ -1,4 +1,4 @@
-//! Makes records of lines.
+//! Turns input lines into records.
 
 use super::json;
 use super::line_set::LineSet;
@@ -7,49 +7,50 @@ use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use tidelog_client::Record;
 
-/// What a line has.
+/// The layout of a line.
 #[derive(Debug, Default)]
 pub enum Layout {
     #[default]
     Value,
-    /// With this between them.
+    /// A key and a value with this separator between them.
     KeyAndValue(Vec<u8>),
-    /// An object as `consume` prints it.
+    /// A JSON object as printed by `consume`.
     Json { keep_partition: bool },
 }
 
-/// What lines are made into.
+/// Describes how lines are turned into records.
 #[derive(Debug, Default)]
 pub struct Form {
-    /// What all records have in common.
+    /// The fields shared by all records.
     pub common: Record,
     pub layout: Layout,
-    /// A key or value that is this stands for none.
+    /// A key or value equal to this text is null.
     pub null: Option<Vec<u8>>,
-    /// Everything but the line feed belongs to the line.
+    /// Whether every byte except the line feed belongs to the line.
     pub raw: bool,
-    /// The others are left out.
+    /// The lines to read; all others are skipped.
     pub wanted: LineSet,
 }
 
 #[derive(Debug)]
 pub struct Lines {
     form: Form,
-    /// How many were read.
+    /// The number of lines read.
     number: u64,
-    /// The first of the blank lines that were read last: the end of the input, or a mistake.
+    /// The first of the most recent run of blank lines. They are allowed only at the end of the
+    /// input.
     blank: Option<u64>,
-    /// Of the lines that records were made of.
+    /// Total size of the lines that became records.
     pub bytes: u64,
 }
 
-/// What a line stands for.
+/// The result of reading a line.
 #[derive(Debug)]
 pub enum Line {
     Record(Record),
-    /// Blank where that means nothing.
+    /// A blank line in a layout that ignores them.
     Blank,
-    /// Not to be read, or the end of the input unless others come after it.
+    /// A line that is not selected, or a blank line that may be trailing.
     LeftOut,
 }
 
@@ -63,12 +64,12 @@ impl Lines {
         }
     }
 
-    /// The number of the line that was read last, counted from 1.
+    /// The number of the last line read, counted from 1.
     pub fn number(&self) -> u64 {
         self.number
     }
 
-    /// Whether nothing more is to be read.
+    /// Whether all selected lines have been read.
     pub fn is_done(&self) -> bool {
         self.form.wanted.ends_at(self.number)
     }
@@ -76,7 +77,7 @@ impl Lines {
     /// Reads the next line.
     ///
     /// # Errors
-    /// Those of the line, whose number is [`Lines::number`].
+    /// Fails if the line is invalid; [`Lines::number`] returns its number.
     pub fn read(&mut self, line: Bytes) -> Result<Line> {
         self.number += 1;
         if !self.form.wanted.contains(self.number) {
@@ -98,7 +99,7 @@ impl Lines {
         }
         if let Some(blank) = self.blank {
             self.number = blank;
-            bail!("it is blank, and others come after it");
+            bail!("blank lines are only allowed at the end of the input");
         }
         let bytes = line.len() as u64;
         let record = self.form.record(line)?;
@@ -107,13 +108,13 @@ impl Lines {
     }
 
     /// # Errors
-    /// When the input ended before the line it was to begin with.
+    /// Fails if the input ended before the first selected line.
     pub fn finish(&self) -> Result<()> {
         let first = self.form.wanted.first().unwrap_or(1);
-        // A run that has written all lines may be told to go on behind the last one.
+        // Resuming just past the last line is valid after a run that wrote every line.
         if self.number + 1 < first {
             let has = count(self.number, "line");
-            bail!("the input has {has}, and line {first} is the first to be read");
+            bail!("the input has {has}, but the first line to read is line {first}");
         }
         Ok(())
     }
@@ -130,7 +131,7 @@ impl Form {
             Layout::KeyAndValue(separator) => {
                 let at = find(&line, separator).with_context(|| {
                     let separator = separator.escape_ascii();
-                    format!("there is no \"{separator}\" after a key")
+                    format!("missing separator \"{separator}\" after the key")
                 })?;
                 let value = line.slice(at + separator.len()..);
                 (given(line.slice(..at)), value)
@@ -149,7 +150,7 @@ fn find(text: &[u8], wanted: &[u8]) -> Option<usize> {
         .position(|window| window == wanted)
 }
 
-/// The lines of a block of whole ones.
+/// Splits a block into its lines.
 pub fn split(block: &Bytes) -> impl Iterator<Item = Bytes> {
     let text = block.strip_suffix(b"\n").unwrap_or(block);
     text.split(|&byte| byte == b'\n')
@@ -164,7 +165,7 @@ mod tests {
     use proptest::prelude::*;
     use tokio::sync::mpsc;
 
-    /// The records of an input that comes in pieces of so many bytes.
+    /// The records of an input that arrives in chunks of `chunk_bytes` bytes.
     fn read(input: &[u8], piece: usize, form: Form) -> (Vec<Record>, Result<()>, u64) {
         let (sender, mut receiver) = mpsc::channel(1 << 16);
         let done = read_blocks(Pieces(input.to_vec(), piece), form.raw, &sender);
@@ -201,7 +202,7 @@ mod tests {
         (text(&record.key).unwrap(), text(&record.value).unwrap())
     }
 
-    /// As an editor saves it.
+    /// Encodes `text` as an editor would save it.
     fn save(text: &str, encoding: usize) -> Vec<u8> {
         let units = || text.encode_utf16();
         match encoding {
@@ -264,11 +265,15 @@ mod tests {
     #[test]
     fn a_bad_line_is_named() {
         for (text, line, told) in [
-            ("a:1\nb:2\nc\nd:4\n", 3, "there is no \":\" after a key"),
+            (
+                "a:1\nb:2\nc\nd:4\n",
+                3,
+                "missing separator \":\" after the key",
+            ),
             (
                 "a:1\nb:2\n\n\nd:4\n",
                 3,
-                "it is blank, and others come after it",
+                "blank lines are only allowed at the end of the input",
             ),
         ] {
             let (records, done, number) = read(text.as_bytes(), 5, keyed());

@@ -1,4 +1,4 @@
-//! What a person at a terminal sees of a run: how far it is, and what came of it.
+//! The progress line and final summary of a run on a terminal.
 
 use super::resume::count;
 use crate::progress::ProgressLine;
@@ -7,14 +7,14 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 pub const SHOW_EVERY: Duration = Duration::from_millis(200);
-/// A rate says something only of what takes a while.
+/// A rate is only meaningful for a run of at least this length.
 const RATE_AFTER: Duration = Duration::from_secs(1);
 
 pub struct Meter {
     line: ProgressLine,
     began: Instant,
     shown: Instant,
-    /// Of the input; there is no telling how much will come through a pipe.
+    /// The size of the input; unknown for a pipe.
     size_bytes: Option<u64>,
     read_bytes: u64,
 }
@@ -39,7 +39,7 @@ impl Meter {
         self.began.elapsed()
     }
 
-    /// The input is read up to here.
+    /// Records how many input bytes have been read.
     pub fn read(&mut self, read_bytes: u64) {
         self.read_bytes = read_bytes;
     }
@@ -52,7 +52,7 @@ impl Meter {
         }
     }
 
-    /// Takes the progress away; what came of it stays on the screen.
+    /// Clears the progress line and prints the summary, if any.
     pub fn end(&self, told: Option<&str>) {
         self.line.clear();
         if let Some(told) = told
@@ -71,7 +71,7 @@ fn megabytes(bytes: u64) -> f64 {
     bytes as f64 / 1e6
 }
 
-/// Bytes, in the unit that does not make nothing of them.
+/// Formats bytes in kB or MB, so that small amounts do not round to zero.
 fn amount(bytes: f64) -> String {
     if bytes < 1e5 {
         format!("{:.1} kB", bytes / 1e3)
@@ -95,7 +95,7 @@ fn progress(records: u64, read_bytes: u64, size_bytes: Option<u64>, took: Durati
     text
 }
 
-/// The two largest units that say something.
+/// Formats a duration with its two most significant units.
 fn duration(seconds: f64) -> String {
     let seconds = seconds.ceil() as u64;
     match (seconds / 3600, seconds / 60 % 60, seconds % 60) {

@@ -1,5 +1,4 @@
-//! Topics that the brokers make by themselves, because a record came for one that did not exist:
-//! that may be what was wanted, or a slip of the fingers.
+//! Reports a topic that the brokers auto-created for a record, because its name may be a typo.
 
 use super::resume::count;
 use crate::topic::names::similar;
@@ -7,7 +6,7 @@ use anyhow::{Result, anyhow};
 use std::time::Duration;
 use tidelog_client::{Admin, ClientConfig, Error};
 
-/// News of a topic that was just created takes milliseconds to reach all brokers.
+/// Metadata for a new topic reaches all brokers within milliseconds.
 const NEWS_AFTER: Duration = Duration::from_millis(200);
 
 /// A topic that did not exist when the run began.
@@ -18,7 +17,7 @@ pub struct Missing {
 }
 
 impl Missing {
-    /// None when there is such a topic, or nobody says.
+    /// `None` if the topic exists or its existence cannot be determined.
     pub async fn find(client: &ClientConfig, name: &str) -> Option<Missing> {
         let hasty = client.clone().with_unknown_topic_timeout(NEWS_AFTER);
         let admin = Admin::new(hasty).await.ok()?;
@@ -35,8 +34,8 @@ impl Missing {
         })
     }
 
-    /// Tells that the topic was made, now that a record came for it; or names in the error the one
-    /// that may have been meant.
+    /// After the first send, reports that the topic was created, or adds a similar existing name to
+    /// the error.
     pub async fn tell(self, sent: Result<()>) -> Result<()> {
         let meant = self.similar.map(|name| format!("; did you mean {name:?}?"));
         let name = self.name;
@@ -44,7 +43,8 @@ impl Missing {
         if let Some(Error::UnknownTopic { .. }) = client_error {
             return match meant {
                 Some(meant) => Err(anyhow!(
-                    "topic {name:?} does not exist{meant} `tidelog topic create {name}` makes it"
+                    "topic {name:?} does not exist{meant} `tidelog topic create {name}` \
+                     creates it"
                 )),
                 None => sent,
             };
@@ -54,7 +54,7 @@ impl Missing {
             && let Ok(topic) = admin.describe_topic(&name).await
         {
             eprintln!(
-                "tidelog: there was no topic {name:?}: it is made now, with {}{}",
+                "tidelog: topic {name:?} did not exist and was created with {}{}",
                 count(topic.partitions.len() as u64, "partition"),
                 meant.unwrap_or_default()
             );

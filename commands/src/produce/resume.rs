@@ -1,23 +1,23 @@
-//! What became of each line, and how a second run goes on without writing one twice.
+//! Tracks the outcome of each line, and works out how a second run can resume without duplicates.
 
 use super::line_set::LineSet;
 use std::collections::VecDeque;
 use std::ops::Range;
 use tidelog_client::{Deliveries, Delivery, Error};
 
-/// Lines in more pieces than this are not named one by one.
+/// A set with more ranges than this is not listed.
 const PIECES_MAX: usize = 8;
 
-/// The lines of a run.
+/// The delivery state of the lines of a run.
 pub struct Written {
     wanted: LineSet,
-    /// Written, or without a record.
+    /// Lines that were written or held no record.
     done: LineSet,
     on_their_way: Deliveries,
-    /// Those of `on_their_way`, in the same order.
+    /// The line numbers of `in_flight`, in the same order.
     lines: VecDeque<Range<u64>>,
     refused: Option<Refused>,
-    /// How many lines are to blame for not being written.
+    /// The number of lines that failed because of their own content.
     blamed: u64,
 }
 
@@ -29,7 +29,7 @@ pub struct Refused {
 }
 
 impl Refused {
-    /// Whether it is the line's fault.
+    /// Whether the line itself caused the error.
     pub fn is_to_blame(&self) -> bool {
         self.error.blames_record()
     }
@@ -47,7 +47,7 @@ impl Written {
         }
     }
 
-    /// There is no record in this line.
+    /// Marks a line that holds no record as done.
     pub fn skip(&mut self, line: u64) {
         self.done.insert(line..line + 1);
     }
@@ -64,14 +64,14 @@ impl Written {
         }
     }
 
-    /// Takes note of what has become of lines by now.
+    /// Collects the outcomes of completed deliveries.
     pub fn look(&mut self) {
         while let Some((records, outcome)) = self.on_their_way.next_known() {
             self.note(records, &outcome);
         }
     }
 
-    /// The next lines have shared this fate.
+    /// Applies `outcome` to the next `records` lines.
     fn note(&mut self, mut records: u64, outcome: &Result<(), Error>) {
         while records > 0
             && let Some(next) = self.lines.front_mut()
@@ -90,7 +90,7 @@ impl Written {
         }
     }
 
-    /// The first one counts, unless a later one is to blame for it.
+    /// Keeps the first failure, unless a later line is its actual cause.
     fn refuse(&mut self, line: u64, error: &Error) {
         self.blamed += u64::from(error.blames_record());
         let known = self.refused.as_ref();
@@ -104,8 +104,7 @@ impl Written {
         self.refused.as_ref()
     }
 
-    /// What to tell of a run that ends before its input does: how much is written, and how to go
-    /// on.
+    /// The message for a run that ended early: how many records were written, and how to resume.
     pub fn advice(&self, written_records: u64) -> String {
         let mut twice: u64 = self.lines.iter().map(|range| range.end - range.start).sum();
         let mut left = self.wanted.without(&self.done);
@@ -119,19 +118,20 @@ impl Written {
         let go_on = match (option(&left), twice) {
             (None, 0) => None,
             (None, _) => Some(format!("another run {again}")),
-            (Some(option), 0) => Some(format!("go on with {option}")),
-            (Some(option), _) => Some(format!("go on with {option}, which {again}")),
+            (Some(option), 0) => Some(format!("resume with {option}")),
+            (Some(option), _) => Some(format!("resume with {option}, which {again}")),
         };
         let written = count(written_records, "record");
         match (go_on, self.without_refused(&left)) {
             (None, None) => format!("{written} written"),
             (Some(go_on), None) => format!("{written} written; {go_on}"),
-            (None, Some(without)) => format!("{written} written; go on {without}"),
+            (None, Some(without)) => format!("{written} written; resume {without}"),
             (Some(go_on), Some(without)) => format!("{written} written; {go_on}, or {without}"),
         }
     }
 
-    /// How to go on without the line that is to blame. Where several are, more may come.
+    /// How to resume without the offending line. `None` if there are several, because more may
+    /// follow.
     fn without_refused(&self, left: &LineSet) -> Option<String> {
         let line = self.refused.as_ref().filter(|_| self.blamed == 1)?.line;
         let mut this = LineSet::default();
@@ -141,7 +141,7 @@ impl Written {
     }
 }
 
-/// What makes a run read these lines; None when that is all of them.
+/// The option that selects these lines; `None` for all lines.
 fn option(lines: &LineSet) -> Option<String> {
     match lines.first() {
         Some(1) if lines.pieces() == 1 && *lines == LineSet::from(1) => None,
@@ -162,7 +162,7 @@ pub fn count(number: u64, what: &str) -> String {
 mod tests {
     use super::*;
 
-    /// A run of which so many lines are sent.
+    /// A run that has sent `lines`.
     fn run(wanted: &str, lines: Range<u64>) -> Written {
         let mut written = Written::new(wanted.parse().unwrap());
         lines.for_each(|line| written.follow(line));
@@ -183,13 +183,13 @@ mod tests {
         written.note(5, &Ok(()));
         assert_eq!(
             written.advice(5),
-            "5 records written; go on with --skip-lines 5, which writes up to 2 records again"
+            "5 records written; resume with --skip-lines 5, which writes up to 2 records again"
         );
         written.note(1, &too_large());
         written.note(1, &Ok(()));
         assert_eq!(
             written.advice(6),
-            "6 records written; go on with --lines 6,8-, or without line 6 with --skip-lines 7"
+            "6 records written; resume with --lines 6,8-, or without line 6 with --skip-lines 7"
         );
         assert_eq!(written.refused().map(|refused| refused.line), Some(6));
     }
@@ -202,7 +202,7 @@ mod tests {
         written.note(2, &Ok(()));
         assert_eq!(
             written.advice(2),
-            "2 records written; go on with --lines 7-9"
+            "2 records written; resume with --lines 7-9"
         );
     }
 
@@ -217,7 +217,7 @@ mod tests {
         assert!(refused.line == 2 && refused.is_to_blame());
         assert_eq!(
             written.advice(0),
-            "0 records written; go on without line 2 with --lines 1,3-"
+            "0 records written; resume without line 2 with --lines 1,3-"
         );
         written.follow(4);
         written.note(1, &too_large());
@@ -233,7 +233,7 @@ mod tests {
         }
         assert_eq!(
             written.advice(50),
-            "50 records written; go on with --skip-lines 1, which writes up to 49 records again"
+            "50 records written; resume with --skip-lines 1, which writes up to 49 records again"
         );
     }
 }

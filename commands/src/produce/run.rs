@@ -1,4 +1,4 @@
-//! Sends records, and tells what came of it.
+//! Sends records and reports the outcome.
 
 use super::Produce;
 use super::input::{LongLine, read_blocks};
@@ -21,25 +21,25 @@ use tidelog_client::{Delivery, Producer, RecordPosition};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
-/// Who has interrupted a run and waits for longer is told what for.
+/// If flushing after an interrupt takes longer than this, a notice is printed.
 const SILENCE: Duration = Duration::from_secs(1);
-/// Blocks read ahead of what is sent.
+/// The number of blocks read ahead of sending.
 const BLOCKS_AHEAD: usize = 8;
 
-/// A run under way.
+/// A run in progress.
 pub struct Run<'a> {
     args: &'a Produce,
     producer: Producer,
-    /// The topic, until it is told of.
+    /// Set if the topic did not exist, until that has been reported.
     missing: Option<Missing>,
     lines: Lines,
-    /// Whether the brokers were asked to take a record.
+    /// Whether any record was passed to the producer.
     has_sent: bool,
     written: Written,
-    /// The record that is an argument.
+    /// The delivery of a single record given as an argument.
     single: Option<Delivery>,
     meter: Meter,
-    /// Whether another run can go on with the same input.
+    /// Whether another run can resume with the same input.
     can_resume: bool,
 }
 
@@ -63,7 +63,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Sends all there is; its records may still be on their way.
+    /// Sends the whole input. Records may still be in flight on return.
     pub async fn send(&mut self, source: Source) -> Result<()> {
         match source {
             Source::Lines(file) => self.send_lines(file).await,
@@ -97,17 +97,17 @@ impl<'a> Run<'a> {
         }
         reader.await?.map_err(|error| {
             let place = match &self.args.file {
-                // What comes before it was sent.
+                // All earlier lines were sent.
                 _ if error.is::<LongLine>() => self.place(self.lines.number() + 1),
                 Some(path) => path.display().to_string(),
-                None => "the standard input".to_owned(),
+                None => "standard input".to_owned(),
             };
             error.context(place)
         })?;
         self.lines.finish()
     }
 
-    /// Where a person finds this line.
+    /// Describes the location of a line for an error message.
     fn place(&self, line: u64) -> String {
         match &self.args.file {
             Some(path) => format!("line {line} of {}", path.display()),
@@ -138,16 +138,16 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    /// The first record may have made the topic.
+    /// Reports whether the first record created the topic.
     async fn tell_of_topic(&mut self, sent: Result<()>) -> Result<()> {
-        // Lines that are left out, or make no sense, do not get as far as to the brokers.
+        // Skipped and invalid lines never reach the brokers.
         match self.missing.take_if(|_| self.has_sent) {
             Some(missing) => missing.tell(sent).await,
             None => sent,
         }
     }
 
-    /// Waits until nothing is on its way; once interrupted, until the next interrupt.
+    /// Waits until no records are in flight or, after an interrupt, until the next interrupt.
     pub async fn flush(
         &mut self,
         interrupts: &mut Interrupts,
@@ -161,7 +161,7 @@ impl<'a> Run<'a> {
                 flushed = &mut flush => return Ok(flushed?),
                 () = interrupts.next() => {
                     if *is_interrupted {
-                        bail!("not all that was sent is known to be written");
+                        bail!("some records that were sent may not have been written");
                     }
                     *is_interrupted = true;
                     interrupted_at = Some(Instant::now());
@@ -170,8 +170,8 @@ impl<'a> Run<'a> {
                     if interrupted_at.take_if(|at| at.elapsed() >= SILENCE).is_some() {
                         self.meter.end(None);
                         eprintln!(
-                            "tidelog: waits for records that are on their way; Ctrl-C again gives \
-                             them up"
+                            "tidelog: waiting for in-flight records; press Ctrl-C again to \
+                             abandon them"
                         );
                     }
                     self.meter.show(producer.progress().delivered_records);
@@ -180,7 +180,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Tells what came of it.
+    /// Reports the outcome of the run.
     pub fn end(&mut self, sent: Result<()>, is_interrupted: bool) -> Result<()> {
         let progress = self.producer.progress();
         let records = progress.delivered_records;
@@ -189,7 +189,7 @@ impl<'a> Run<'a> {
             .written
             .refused()
             .filter(|refused| refused.is_to_blame());
-        // Why a record was not written says more than what came of that.
+        // Prefer the root cause, a record's own error, to any follow-on error.
         let sent = match (refused, progress.first_error) {
             (Some(refused), _) => {
                 let error = output::with_remedy(refused.error.clone().into());

@@ -1,4 +1,4 @@
-//! Where records come from: the command line, a file, or the standard input.
+//! The source of records: the command line, a file or standard input.
 
 use super::Produce;
 use super::input::LINE_BYTES_MAX;
@@ -10,7 +10,7 @@ use std::os::fd::AsFd;
 use tidelog_client::Record;
 
 pub enum Source {
-    /// The command line has it, or it is all of a file.
+    /// A single record from the command line or from a whole file.
     Message(Record),
     Lines(File),
 }
@@ -26,18 +26,18 @@ impl Source {
             Some(path) => File::open(path).with_context(|| format!("open {}", path.display()))?,
             None => {
                 let stdin = std::io::stdin().as_fd().try_clone_to_owned();
-                stdin.context("open the standard input")?.into()
+                stdin.context("open standard input")?.into()
             }
         };
         if !args.whole {
             return Ok(Source::Lines(file));
         }
         if file.is_terminal() {
-            eprintln!("tidelog: all that is typed is one record; Ctrl-D ends");
+            eprintln!("tidelog: the whole input is one record; press Ctrl-D to finish");
         }
         let value = read_whole(file, LINE_BYTES_MAX).with_context(|| match &args.file {
             Some(path) => path.display().to_string(),
-            None => "the standard input".to_owned(),
+            None => "standard input".to_owned(),
         })?;
         Ok(Source::Message(Record {
             value: Some(value.into()),
@@ -45,23 +45,23 @@ impl Source {
         }))
     }
 
-    /// Whether there is something to see of how far it is: not of a single record, and between
-    /// lines that a person types it would be in the way.
+    /// Whether to show progress. It is pointless for a single record and would interfere with
+    /// typing.
     pub fn has_progress(&self) -> bool {
         self.can_resume()
     }
 
-    /// Whether a person types the lines.
+    /// Whether the lines are typed on a terminal.
     pub fn is_typed(&self) -> bool {
         matches!(self, Source::Lines(file) if file.is_terminal())
     }
 
-    /// Whether another run can begin with the same lines.
+    /// Whether another run can read the same lines.
     pub fn can_resume(&self) -> bool {
         matches!(self, Source::Lines(file) if !file.is_terminal())
     }
 
-    /// What is left to be read, where that is known.
+    /// The number of bytes left to read, if known.
     pub fn size_bytes(&self) -> Option<u64> {
         let Source::Lines(file) = self else {
             return None;
@@ -72,13 +72,13 @@ impl Source {
     }
 }
 
-/// All there is, if one record may have as much.
+/// Reads the whole input; fails if it exceeds `bytes_max`.
 fn read_whole(file: impl Read, bytes_max: usize) -> Result<Vec<u8>> {
     let mut all = Vec::new();
     file.take(bytes_max as u64 + 1).read_to_end(&mut all)?;
     ensure!(
         all.len() <= bytes_max,
-        "it is longer than {bytes_max} bytes, too much for one record"
+        "the input is longer than {bytes_max} bytes, the limit for one record"
     );
     Ok(all)
 }

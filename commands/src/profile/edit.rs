@@ -1,5 +1,4 @@
-//! Changes of the file of profiles, as text: what people wrote beside them stays, comments
-//! included.
+//! Edits the profiles file as text, preserving comments and formatting elsewhere.
 
 use super::login::{Pem, Secret};
 use super::{Profile, Profiles};
@@ -8,10 +7,10 @@ use serde::Deserialize;
 use std::ops::Range;
 use toml::{Spanned, Table, Value};
 
-/// `text` with one more profile at its end.
+/// Returns `text` with a profile appended.
 ///
 /// # Errors
-/// When the file is written in a way that leaves no room for it.
+/// Fails if the file's layout does not allow appending a table.
 pub fn add(text: &str, name: &str, profile: &Profile) -> Result<String> {
     let mut expected = Profiles::parse(text)?;
     expected.profiles.insert(name.to_owned(), profile.clone());
@@ -23,10 +22,10 @@ pub fn add(text: &str, name: &str, profile: &Profile) -> Result<String> {
     checked(edited, &expected)
 }
 
-/// `text` with `name` as the default profile.
+/// Returns `text` with `name` as the default profile.
 ///
 /// # Errors
-/// When the file is written in a way that cannot be changed here.
+/// Fails if the file's layout cannot be edited automatically.
 pub fn set_default(text: &str, name: &str) -> Result<String> {
     let mut expected = Profiles::parse(text)?;
     expected.default = Some(name.to_owned());
@@ -41,10 +40,11 @@ pub fn set_default(text: &str, name: &str) -> Result<String> {
     checked(edited, &expected)
 }
 
-/// `text` without that profile, the comment right above it, and the word that it is the default.
+/// Returns `text` without the profile, the comment directly above it and any `default` that names
+/// it.
 ///
 /// # Errors
-/// When the file is written in a way that cannot be changed here.
+/// Fails if the file's layout cannot be edited automatically.
 pub fn remove(text: &str, name: &str) -> Result<String> {
     let mut expected = Profiles::parse(text)?;
     expected.profiles.remove(name);
@@ -72,19 +72,19 @@ pub fn remove(text: &str, name: &str) -> Result<String> {
     checked(edited, &expected)
 }
 
-/// TOML has many ways to write a table, and here only the usual one is edited. Whatever else would
-/// come of it is not taken.
+/// Verifies that the edit had the expected effect. TOML has many ways to write a table, and only
+/// the usual one is supported.
 fn checked(edited: String, expected: &Profiles) -> Result<String> {
     if Profiles::parse(&edited).is_ok_and(|profiles| profiles == *expected) {
         return Ok(edited);
     }
     bail!(
-        "it is written in a way that this command cannot change; edit it by hand, with a section \
+        "this command cannot edit the file's layout; edit it by hand, with a section \
          [profiles.NAME] for each profile"
     );
 }
 
-/// Where the value of `default` stands.
+/// The byte range of the value of `default`.
 fn default_value(text: &str) -> Result<Option<Range<usize>>> {
     #[derive(Deserialize)]
     struct Head {
@@ -94,7 +94,8 @@ fn default_value(text: &str) -> Result<Option<Range<usize>>> {
     Ok(head.default.map(|value| value.span()))
 }
 
-/// Behind the comment that begins the file and is about all of it, so has a blank line behind it.
+/// The position after the file's header comment, which is a leading comment followed by a blank
+/// line.
 fn end_of_heading(text: &str) -> usize {
     let mut at = 0;
     for line in text.split_inclusive('\n') {
@@ -108,10 +109,11 @@ fn end_of_heading(text: &str) -> usize {
     0
 }
 
-/// The file in pieces: what is before the first table, and each table with the comment right above.
+/// Splits the file into the text before the first table and each table with the comment directly
+/// above it.
 fn sections(text: &str) -> Vec<&str> {
     let mut starts = vec![0];
-    // Where the lines of a comment begin that may belong to what follows.
+    // The start of a comment block that may belong to the next table.
     let mut comment = None;
     let mut at = 0;
     for line in text.split_inclusive('\n') {
@@ -130,7 +132,7 @@ fn sections(text: &str) -> Vec<&str> {
     ends.map(|ends| &text[ends[0]..ends[1]]).collect()
 }
 
-/// The comment at the end of a section, if a blank line parts it from what the section says.
+/// The trailing comment of a section, if a blank line separates it from the section's content.
 fn end_comment(section: &str) -> &str {
     let (mut at, mut start) = (section.len(), section.len());
     for line in section.split_inclusive('\n').rev() {
@@ -144,7 +146,7 @@ fn end_comment(section: &str) -> &str {
     &section[start..]
 }
 
-/// What a line such as `[profiles.prod]` opens, as tables without content.
+/// Parses a table header such as `[profiles.prod]` into nested empty tables.
 fn header(line: &str) -> Option<Table> {
     let line = line.trim();
     line.starts_with('[').then(|| line.parse().ok()).flatten()
@@ -156,7 +158,7 @@ fn is_of(line: &str, name: &str) -> bool {
     profiles.is_some_and(|profiles| profiles.get(name).is_some())
 }
 
-/// As a string of TOML.
+/// Quotes `text` as a TOML string.
 fn quoted(text: &str) -> String {
     Value::String(text.to_owned()).to_string()
 }
@@ -322,7 +324,7 @@ password = \"secret\"
             &profile("c:1"),
         )
         .unwrap_err();
-        // A table may be opened in two ways.
+        // A table can be defined in two ways.
         add(
             "[profiles]\na = { bootstrap = \"x:1\" }",
             "b",

@@ -1,7 +1,8 @@
-//! Settings of other clients: `client.properties` of Java's, and `.conf` of librdkafka and kcat.
+//! Imports the settings of other clients: Java's `client.properties`, and the `.conf` files of
+//! librdkafka and kcat.
 //!
-//! What says how to connect is taken, and what cannot be done here is refused; the other settings
-//! are for producers and consumers, and left alone.
+//! Connection settings are imported, and unsupported ones are rejected. Producer and consumer
+//! settings are ignored.
 
 use super::Profile;
 use super::login::{Mechanism, Pem, SaslProfile, Secret, Tls, full, read as read_file};
@@ -30,7 +31,7 @@ const OF_LIBRDKAFKA: &[&str] = &[
 type Settings = BTreeMap<String, String>;
 
 /// # Errors
-/// When the file cannot be read, or asks for what this client does not do.
+/// Fails if the file cannot be read or requires a feature that this client lacks.
 pub(super) fn read(file: &Path) -> Result<Profile> {
     parse(&read_file(file)?).with_context(|| file.display().to_string())
 }
@@ -45,7 +46,7 @@ fn parse(bytes: &[u8]) -> Result<Profile> {
     }
 }
 
-/// Lines with a name, `=` and a value, taken as it stands there.
+/// Parses `name=value` lines literally, without escapes.
 fn plain_lines(text: &str) -> Settings {
     let lines = text
         .lines()
@@ -57,25 +58,25 @@ fn plain_lines(text: &str) -> Settings {
     settings.collect()
 }
 
-/// As Kafka's clients read them: Java's format, without blanks around values.
+/// Parses Java's properties format and trims the values, as Kafka's clients do.
 fn properties(text: &str) -> Result<Settings> {
     let all = tidelog_text::properties::parse(text).map_err(Error::msg)?;
     let settings = all.into_iter().map(|p| (p.name, p.value.trim().to_owned()));
     Ok(settings.collect())
 }
 
-/// What differs between the two.
+/// The differences between Java and librdkafka settings.
 trait Dialect {
     fn settings(&self) -> &Settings;
 
-    /// Where nothing is said.
+    /// The default SASL mechanism.
     const MECHANISM: &str = "GSSAPI";
 
     fn tls(&self) -> Result<Tls>;
 
     fn sasl(&self, mechanism: Mechanism) -> Result<SaslProfile>;
 
-    /// The first of these that is set, and not to nothing.
+    /// The first of these settings with a non-empty value.
     fn get(&self, names: &[&str]) -> Option<&str> {
         let mut found = names.iter().filter_map(|name| self.settings().get(*name));
         found.find(|value| !value.is_empty()).map(String::as_str)
@@ -90,7 +91,7 @@ fn profile(of: &impl Dialect) -> Result<Profile> {
         "SASL_PLAINTEXT" => (false, true),
         "SASL_SSL" => (true, true),
         _ => bail!(
-            "security.protocol={}: there are PLAINTEXT, SSL, SASL_PLAINTEXT and SASL_SSL",
+            "security.protocol={}: expected PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL",
             plain(protocol)
         ),
     };
@@ -108,14 +109,14 @@ fn mechanism<D: Dialect>(of: &D) -> Result<Mechanism> {
     let named = named.unwrap_or(D::MECHANISM);
     clap::ValueEnum::from_str(named, true).map_err(|_| {
         anyhow!(
-            "sasl.mechanism={}: this client logs in by PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and \
+            "sasl.mechanism={}: this client supports PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and \
              OAUTHBEARER",
             plain(named)
         )
     })
 }
 
-/// Where a token is given out, or lies.
+/// Sets the token endpoint or token file.
 fn provider(of: &impl Dialect, sasl: &mut SaslProfile) -> Result<()> {
     let url = of.get(&["sasl.oauthbearer.token.endpoint.url"]);
     let url = url.context("sasl.oauthbearer.token.endpoint.url is not set")?;
@@ -143,14 +144,15 @@ impl Dialect for Librdkafka {
     fn tls(&self) -> Result<Tls> {
         if self.get(&["enable.ssl.certificate.verification"]) == Some("false") {
             bail!(
-                "enable.ssl.certificate.verification=false would trust anybody; name the authority \
-                 of the brokers as ssl.ca.location"
+                "enable.ssl.certificate.verification=false would trust any certificate; set \
+                 ssl.ca.location to the brokers' CA instead"
             );
         }
         if self.get(&["ssl.keystore.location"]).is_some() {
             bail!(
-                "ssl.keystore.location is in PKCS#12 here; `openssl pkcs12 -in FILE -nodes -out \
-                 own.pem` makes a file for ssl.certificate.location and ssl.key.location"
+                "ssl.keystore.location (PKCS#12) is not supported in a librdkafka file; \
+                 `openssl pkcs12 -in FILE -nodes -out own.pem` creates a file for \
+                 ssl.certificate.location and ssl.key.location"
             );
         }
         Ok(Tls {
@@ -182,7 +184,7 @@ impl Dialect for Librdkafka {
 struct Java(Settings);
 
 impl Java {
-    /// What is in a file of whatever format.
+    /// Reads a keystore or truststore in any supported format.
     fn store(&self, which: &str) -> Result<Option<Pem>> {
         let Some(file) = self.get(&[&format!("ssl.{which}.location")]) else {
             return Ok(None);
@@ -192,7 +194,7 @@ impl Java {
         Ok(Some(Pem::new(text)))
     }
 
-    /// PKCS12, JKS, or PEM whose key may have a password.
+    /// Converts PKCS12, JKS or PEM with an optionally encrypted key to plain PEM.
     fn to_pem(&self, bytes: &[u8], which: &str) -> Result<String> {
         let password = |of: &str| self.get(&[&format!("ssl.{of}.password")]);
         let bytes = &*tidelog_text::normalize_pem(bytes);
@@ -262,7 +264,7 @@ impl Dialect for Java {
     }
 }
 
-/// The options of `some.LoginModule required name="value" other=value;`.
+/// Parses the options of `some.LoginModule required name="value" other=value;`.
 fn jaas(text: &str) -> BTreeMap<String, String> {
     let mut options = BTreeMap::new();
     let mut rest = text.trim();

@@ -1,4 +1,4 @@
-//! What a profile says of TLS and of who logs in, and what the client makes of it.
+//! The TLS and SASL settings of a profile, and their conversion to client configuration.
 
 use anyhow::{Context, Error, Result, bail};
 use base64::Engine;
@@ -9,7 +9,7 @@ use std::fmt;
 use std::path::{Path, PathBuf, absolute};
 use tidelog_client::{ClientCredentials, Sasl, ScramHash, TlsConfig, TokenSource};
 
-/// Certificates or a key in PEM: the text itself, or the name of a file.
+/// Certificates or a key in PEM format: either inline text or a file name.
 #[derive(Clone, PartialEq, Eq, Deserialize)]
 #[serde(transparent)]
 pub(super) struct Pem(String);
@@ -21,12 +21,12 @@ impl Pem {
         Pem(text.into())
     }
 
-    /// None of a text, which may be a key.
+    /// The file name; `None` for inline text, which may contain a private key.
     pub(super) fn file(&self) -> Option<&str> {
         (!self.0.contains(BEGIN)).then_some(&self.0)
     }
 
-    /// The same, but for a file with all its folders.
+    /// Makes the file name absolute; inline text is unchanged.
     pub(super) fn in_full(self) -> Result<Pem> {
         match self.file() {
             Some(file) => Ok(Pem::new(full(Path::new(file))?.to_string_lossy())),
@@ -52,7 +52,7 @@ impl fmt::Debug for Pem {
     }
 }
 
-/// What nobody is shown.
+/// A value that is redacted in debug output.
 #[derive(Clone, PartialEq, Eq, Deserialize)]
 #[serde(transparent)]
 pub(super) struct Secret(pub(super) String);
@@ -66,13 +66,13 @@ impl fmt::Debug for Secret {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(super) struct Tls {
-    /// Who may sign the brokers' certificates; None: whom the system trusts.
+    /// The CAs trusted for broker certificates; `None` for the system's trust store.
     pub authorities: Option<Pem>,
-    /// What is shown to brokers that ask for a certificate.
+    /// The client certificate for mutual TLS.
     pub certificate: Option<Pem>,
-    /// None: it is in the file of the certificate.
+    /// `None` if the key is in the certificate file.
     pub key: Option<Pem>,
-    /// Takes the certificate of a broker for whatever host it is.
+    /// Skips host name verification of broker certificates.
     pub any_host: bool,
 }
 
@@ -107,33 +107,33 @@ impl Mechanism {
 #[serde(deny_unknown_fields)]
 pub(super) struct SaslProfile {
     pub mechanism: Mechanism,
-    /// Of all mechanisms but OAUTHBEARER.
+    /// Used by all mechanisms except OAUTHBEARER.
     pub user: Option<String>,
     pub password: Option<Secret>,
-    /// Its first line is the password.
+    /// A file whose first line is the password.
     pub password_file: Option<PathBuf>,
-    /// User and password are the id and the secret of a delegation token.
+    /// Whether user and password are the id and HMAC of a delegation token.
     #[serde(default)]
     pub delegation_token: bool,
-    /// Has a bearer token.
+    /// A file that contains a bearer token.
     pub token_file: Option<PathBuf>,
-    /// Prints a bearer token.
+    /// A command that prints a bearer token.
     pub token_command: Option<String>,
-    /// Gives out bearer tokens to who shows these.
+    /// The OAuth token endpoint, which issues tokens for `client` and its secret.
     pub token_url: Option<String>,
     pub client: Option<String>,
     pub secret: Option<Secret>,
-    /// Its first line is the secret.
+    /// A file whose first line is the client secret.
     pub secret_file: Option<PathBuf>,
     pub scope: Option<String>,
-    /// Who may sign for `token_url`, in PEM.
+    /// A PEM file with the CAs trusted for `token_url`.
     pub token_authorities: Option<PathBuf>,
 }
 
-/// Files are named in full, so that a profile holds in every folder.
+/// Makes a path absolute, so that a profile works from any directory.
 pub(super) fn full(path: &Path) -> Result<PathBuf> {
     if path.to_str().is_none() {
-        bail!("{}: the name of the file is not UTF-8", path.display());
+        bail!("{}: the file name is not valid UTF-8", path.display());
     }
     absolute(path).with_context(|| path.display().to_string())
 }
@@ -159,14 +159,15 @@ impl Tls {
             (Some(both), None) => {
                 let both = both.load()?;
                 if !String::from_utf8_lossy(&both).contains("PRIVATE KEY-----") {
-                    bail!(
-                        "tls: the certificate needs its key: give one, as `key` or --tls-key FILE"
-                    );
+                    bail!("tls: the certificate needs a private key; set `key` or --tls-key FILE");
                 }
                 builder = builder.identity(both.clone(), both);
             }
             (None, Some(_)) => {
-                bail!("tls: the key needs its certificate: `certificate` or --tls-certificate FILE")
+                bail!(
+                    "tls: the key needs a certificate; set `certificate` or --tls-certificate \
+                     FILE"
+                )
             }
         }
         Ok(builder.build()?)
@@ -180,7 +181,7 @@ fn one_secret(what: &str, (given, file): (&Option<Secret>, &Option<PathBuf>)) ->
             let secret = tidelog_text::first_line(&read(file)?[..]);
             secret.with_context(|| format!("read {}", file.display()))
         }
-        _ => bail!("sasl: give either {what} or {what}_file (--sasl-{what}-file FILE)"),
+        _ => bail!("sasl: set either {what} or {what}_file (--sasl-{what}-file FILE)"),
     }
 }
 
@@ -211,11 +212,11 @@ impl SaslProfile {
             Mechanism::Plain => None,
         };
         let user = self.user.as_deref();
-        let user = user.context("sasl: who logs in? Give user, or --sasl-user NAME")?;
+        let user = user.context("sasl: no user name; set user or --sasl-user NAME")?;
         let password = one_secret("password", (&self.password, &self.password_file))?;
         Ok(match hash {
             None if self.delegation_token => {
-                bail!("sasl: delegation tokens go with SCRAM-SHA-256 and SCRAM-SHA-512 only")
+                bail!("sasl: delegation tokens require SCRAM-SHA-256 or SCRAM-SHA-512")
             }
             None => Sasl::plain(user, password),
             Some(hash) if self.delegation_token => {
@@ -245,8 +246,9 @@ impl SaslProfile {
                     TokenSource::ClientCredentials(provider)
                 }
                 _ => bail!(
-                    "sasl: OAUTHBEARER takes its token from one place: token_file, token_command or \
-                 token_url (--sasl-token-file, --sasl-token-command, --sasl-token-url)"
+                    "sasl: OAUTHBEARER needs exactly one token source: token_file, \
+                     token_command or token_url (--sasl-token-file, --sasl-token-command, \
+                     --sasl-token-url)"
                 ),
             },
         )
