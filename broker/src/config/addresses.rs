@@ -423,7 +423,7 @@ mod tests {
             ),
             (
                 &["listeners=PLAINTEXT://:9092,SASL_SSL://:9093"],
-                ["ssl.keystore.location = ", "SASL_SSL speaks TLS"],
+                ["ssl.keystore.location = ", "SASL_SSL uses TLS"],
             ),
             (
                 &["http.listener=9292"],
