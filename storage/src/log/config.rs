@@ -1,6 +1,6 @@
 //! Settings of one partition's log.
 
-/// Kafka's topic settings that concern the log; defaults are Kafka's.
+/// The Kafka topic settings that apply to the log, with Kafka's defaults.
 #[derive(Debug, Clone, PartialEq)]
 pub struct LogConfig {
     /// `segment.bytes`
@@ -11,13 +11,13 @@ pub struct LogConfig {
     pub index_interval_bytes: u32,
     /// `segment.jitter.ms`
     pub segment_jitter_ms: i64,
-    /// `cleanup.policy` has `compact`.
+    /// Whether `cleanup.policy` includes `compact`.
     pub compact: bool,
     /// `delete.retention.ms`
     pub delete_retention_ms: i64,
     /// `min.compaction.lag.ms`
     pub min_compaction_lag_ms: i64,
-    /// `max.compaction.lag.ms`; `i64::MAX`: none.
+    /// `max.compaction.lag.ms`; `i64::MAX` means unlimited.
     pub max_compaction_lag_ms: i64,
     /// `min.cleanable.dirty.ratio`, from 0 to 1.
     pub min_cleanable_dirty_ratio: f64,

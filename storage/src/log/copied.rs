@@ -1,8 +1,7 @@
-//! Looks at batches through a copy that stays in the processor's caches.
+//! Reads batches through a buffer that is small enough to stay in the CPU caches.
 //!
-//! Every byte of a batch is looked at before it is sent, for its checksum, and then leaves from the
-//! file. Copying it for that costs less than mapping its pages, finding each of them missing, and
-//! taking the mapping back.
+//! A batch's checksum is verified before the batch is sent from the file. Copying the bytes for
+//! that costs less than mapping the pages, faulting each one in and unmapping them.
 
 use super::segment::Segment;
 use crate::batch::{BatchHeader, HEADER_BYTES, UNCHECKED_BYTES};
@@ -16,19 +15,19 @@ use std::sync::Arc;
 const COPY_BYTES: usize = 128 * 1024;
 
 thread_local! {
-    /// For the next look of this thread.
+    /// Buffer that this thread reuses for its next read.
     static SPARE: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
-/// A copy of some bytes of a segment, and of others as they are asked for.
+/// A buffered range of a segment, refilled on demand.
 pub struct Copied<'a> {
     segment: &'a Segment,
     file: Arc<SharedFile>,
     copy: Vec<u8>,
-    /// Where in the file the copy begins, and how much of it is filled.
+    /// File position of the buffer; `length` is the number of valid bytes.
     from: u64,
     length: usize,
-    /// What lies behind it is copied only when it is asked for.
+    /// Read-ahead limit. Bytes beyond it are read only on demand.
     until: u64,
 }
 
@@ -50,12 +49,12 @@ impl<'a> Copied<'a> {
         let segment = self.segment;
         let end = position + HEADER_BYTES as u64;
         if end > segment.bytes() {
-            return Err(segment.damaged(position, "it is cut"));
+            return Err(segment.damaged(position, "truncated batch"));
         }
         segment.parse_header(position, self.bytes_at(position, end, HEADER_BYTES)?)
     }
 
-    /// Whether the batch of `header`, at `position`, has the right checksum.
+    /// Whether the batch at `position` matches the checksum in `header`.
     pub fn is_intact(&mut self, header: &BatchHeader, position: u64) -> Result<bool, StorageError> {
         let end = position + header.size_in_bytes() as u64;
         let mut sum = Digest::new(CrcAlgorithm::Crc32Iscsi);
@@ -69,8 +68,8 @@ impl<'a> Copied<'a> {
         Ok(sum.finalize() as u32 == header.crc)
     }
 
-    /// What the copy has from `position` on, `least` bytes of it or more. Those up to `end`, which
-    /// the segment has, will be asked for.
+    /// Returns at least `min_len` buffered bytes starting at `position`. The caller will read up to
+    /// `end`, which must lie within the segment.
     fn bytes_at(&mut self, position: u64, end: u64, least: usize) -> Result<&[u8], StorageError> {
         let copied = self.from..self.from + self.length as u64;
         if position < copied.start || position + least as u64 > copied.end {

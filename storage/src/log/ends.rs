@@ -1,8 +1,8 @@
-//! Is every segment of an earlier run as long as it was?
+//! Verifies at startup that no segment has lost its tail.
 //!
-//! One that lost its end would be read as if nothing had been there. One whose last batches are
-//! damaged, but there, is opened: they are refused when they are read, and mended from another
-//! replica ([`super::mend`]).
+//! A truncated segment would otherwise be read as if the lost batches had never existed. A segment
+//! whose last batches are present but corrupt is opened. Reads of those batches fail, and they are
+//! repaired from another replica ([`super::repair`]).
 
 use super::segment::Segment;
 use crate::batch::{BatchHeader, batch_crc};
@@ -10,15 +10,15 @@ use crate::error::StorageError;
 use crate::ids::Offset;
 use std::sync::Arc;
 
-/// Each segment must end where the next one begins, the last one at `end`.
+/// Checks that each segment ends where the next one starts, and the last one at `end`.
 ///
 /// # Errors
-/// [`StorageError::Corrupt`] when one is shorter than it was; I/O errors.
+/// Returns [`StorageError::Corrupt`] if a segment is truncated, or an I/O error.
 pub fn check(segments: &[Arc<Segment>], end: Offset) -> Result<(), StorageError> {
     let next = segments.iter().skip(1).map(|s| s.base_offset).chain([end]);
     for (segment, next) in segments.iter().zip(next) {
         check_one(segment, next)?;
-        // Nobody reads yet: the first call forgets the use, the second one unmaps.
+        // There are no readers yet. The first call clears the usage flag and the second unmaps.
         segment.windows.release_idle();
         segment.windows.release_idle();
         segment.close_file();
@@ -42,14 +42,15 @@ fn check_one(segment: &Segment, next: Offset) -> Result<(), StorageError> {
                 return check_one(segment, next);
             }
             Err(error @ StorageError::Corrupt { .. }) => {
-                // Without a batch before it, it is the first one that the index knows, or the first
-                // of all.
+                // If no batch precedes the corrupt one, it is the last indexed batch or the first
+                // of the segment.
                 let from = position.max(segment.index.read().last_position());
                 if !is_whole(segment, from, next)? {
                     return Err(error);
                 }
                 tracing::warn!(
-                    "damaged records, to be replaced by another replica's when they are read: {error}"
+                    "corrupt records will be repaired from another replica when they are read: \
+                     {error}"
                 );
                 return Ok(());
             }
@@ -65,7 +66,7 @@ fn check_one(segment: &Segment, next: Offset) -> Result<(), StorageError> {
     Ok(())
 }
 
-/// Whether a segment whose batch at `position` is damaged still ends with the batch before offset
+/// Whether a segment with a corrupt batch at `position` still ends with the batch before offset
 /// `next`.
 fn is_whole(segment: &Segment, position: u64, next: Offset) -> Result<bool, StorageError> {
     let end = segment.bytes();
@@ -74,7 +75,7 @@ fn is_whole(segment: &Segment, position: u64, next: Offset) -> Result<bool, Stor
     if BatchHeader::parse(&bytes).is_ok_and(|header| header.size_in_bytes() == bytes.len()) {
         return Ok(true);
     }
-    // The checksum covers neither length nor offset.
+    // The checksum covers neither the length nor the offset.
     if stored_crc(&bytes).is_some_and(|crc| batch_crc(&bytes) == crc) {
         return Ok(true);
     }
@@ -87,7 +88,7 @@ fn stored_crc(batch: &[u8]) -> Option<u32> {
         .then(|| u32::from_be_bytes([crc[0], crc[1], crc[2], crc[3]]))
 }
 
-/// Whether `bytes` are batches, the last of which ends before `next`.
+/// Whether `bytes` is a sequence of valid batches that ends just before `next`.
 fn ends_well(mut bytes: &[u8], mut from: Offset, next: Offset) -> bool {
     while let Ok(header) = BatchHeader::parse(bytes) {
         let size = header.size_in_bytes();

@@ -1,4 +1,4 @@
-//! Where each leader epoch begins (KIP-101, KIP-320).
+//! The start offset of each leader epoch (KIP-101, KIP-320).
 
 use crate::error::StorageError;
 use crate::ids::{LeaderEpoch, Offset};
@@ -14,8 +14,8 @@ pub struct LeaderEpochs {
 }
 
 impl LeaderEpochs {
-    /// Notes that a batch of `epoch` begins at `offset`. An epoch none of whose records are left,
-    /// as the log start moved to the end, gives way. True when that changed anything.
+    /// Records that a batch of `epoch` starts at `offset`. Replaces an epoch that has no records
+    /// left because the log start offset reached the end. Returns true if the entries changed.
     pub fn assign(&mut self, epoch: LeaderEpoch, offset: Offset) -> bool {
         if self
             .entries
@@ -31,10 +31,10 @@ impl LeaderEpochs {
         new
     }
 
-    /// The largest epoch not above `asked` and where it ended: the start of the next one, or
-    /// `end`. One older than everything known ended where the known ones begin, as in Kafka's
-    /// `LeaderEpochFileCache`. `None` when `asked` is newer than `current`, the leader's own epoch,
-    /// under which nothing may have been appended yet.
+    /// Returns the largest epoch not above `requested` and its end offset: the start of the next
+    /// epoch, or `end`. As in Kafka's `LeaderEpochFileCache`, an epoch older than all known ones
+    /// ends where they start. Returns `None` if `requested` is newer than `current`, the leader's
+    /// epoch, which may have no records yet.
     pub fn end_offset(
         &self,
         asked: LeaderEpoch,
@@ -56,13 +56,13 @@ impl LeaderEpochs {
         Some((epoch, end))
     }
 
-    /// Epoch of the record at `offset`.
+    /// Leader epoch of the record at `offset`.
     pub fn at(&self, offset: Offset) -> Option<LeaderEpoch> {
         let after = self.entries.partition_point(|(_, start)| *start <= offset);
         Some(self.entries.get(after.checked_sub(1)?)?.0)
     }
 
-    /// Forgets epochs that ended at or before `offset`.
+    /// Removes the epochs that ended at or before `offset`.
     pub fn trim_front(&mut self, offset: Offset) {
         while self
             .entries
@@ -76,8 +76,8 @@ impl LeaderEpochs {
         }
     }
 
-    /// Writes Kafka's `leader-epoch-checkpoint`, for people and their tools: what is read here is
-    /// in the journal.
+    /// Writes Kafka's `leader-epoch-checkpoint` for operators and external tools. The broker reads
+    /// the epochs from the journal.
     pub fn write(&self, dir: &Path) -> Result<(), StorageError> {
         let mut text = format!("0\n{}\n", self.entries.len());
         for (epoch, start) in &self.entries {
@@ -86,7 +86,7 @@ impl LeaderEpochs {
         super::files::replace_unsynced(&dir.join(FILE), text.as_bytes())
     }
 
-    /// Whether the folder has that file, be it as old as it may.
+    /// Whether the file exists in the directory, however stale it is.
     pub fn is_written(dir: &Path) -> bool {
         dir.join(FILE).exists()
     }

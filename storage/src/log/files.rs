@@ -1,4 +1,4 @@
-//! Small files of a partition folder.
+//! Small auxiliary files in a partition directory.
 
 use crate::error::StorageError;
 use crate::ids::Offset;
@@ -10,7 +10,7 @@ use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Replaces a file as a whole: after a crash it holds the old or the new bytes.
+/// Replaces a file atomically: after a crash it holds either the old or the new bytes.
 pub fn replace(path: &Path, bytes: &[u8]) -> Result<(), StorageError> {
     replace_after(path, bytes, sync_data)
 }
@@ -22,8 +22,8 @@ pub fn sync_data(file: &File) -> std::io::Result<()> {
     file.sync_data()
 }
 
-/// Replaces a file that nothing here reads: whoever looks sees the old or the new bytes, but after
-/// a loss of power it may hold neither.
+/// Replaces a file that the broker never reads. Readers see the old or the new bytes, but after a
+/// power failure the file may hold neither.
 pub fn replace_unsynced(path: &Path, bytes: &[u8]) -> Result<(), StorageError> {
     replace_after(path, bytes, |_| Ok(()))
 }
@@ -43,7 +43,7 @@ fn replace_after(
     write().map_err(|e| StorageError::io(path, e))
 }
 
-/// Makes the folder of a partition; whether it was not there.
+/// Creates the directory of a partition. Returns false if it already existed.
 pub fn make_dir(dir: &Path) -> Result<bool, StorageError> {
     let made = match std::fs::create_dir(dir) {
         Err(e) if e.kind() == ErrorKind::AlreadyExists => return Ok(false),
@@ -55,8 +55,8 @@ pub fn make_dir(dir: &Path) -> Result<bool, StorageError> {
 
 const PARTITION_METADATA: &str = "partition.metadata";
 
-/// Writes Kafka's `partition.metadata`, for people and their tools. Nothing here reads it, so it is
-/// not synced, and what is not right is written again.
+/// Writes Kafka's `partition.metadata` for operators and external tools. The broker does not depend
+/// on it, so it is not synced. Incorrect contents are rewritten.
 pub fn write_partition_metadata(dir: &Path, topic_id: [u8; 16]) -> Result<(), StorageError> {
     let path = dir.join(PARTITION_METADATA);
     let text = format!("version: 0\ntopic_id: {}", URL_SAFE_NO_PAD.encode(topic_id));
@@ -66,7 +66,7 @@ pub fn write_partition_metadata(dir: &Path, topic_id: [u8; 16]) -> Result<(), St
     std::fs::write(&path, text).map_err(|e| StorageError::io(&path, e))
 }
 
-/// The same where the file is there: it may be torn, or that of an earlier topic.
+/// Corrects an existing `partition.metadata`, which may be torn or belong to an earlier topic.
 pub fn correct_partition_metadata(dir: &Path, topic_id: [u8; 16]) -> Result<(), StorageError> {
     if dir.join(PARTITION_METADATA).exists() {
         write_partition_metadata(dir, topic_id)?;
@@ -76,9 +76,9 @@ pub fn correct_partition_metadata(dir: &Path, topic_id: [u8; 16]) -> Result<(), 
 
 const LOG_START: &str = "start";
 
-/// Notes durably that the log starts at `offset`, before segments below it are removed: the
-/// journal's checkpoint may still speak of them. An empty file with the offset as its name, because
-/// this must also work on a full disk, where removing segments is what makes room.
+/// Durably records that the log starts at `offset`. Call it before removing the segments below,
+/// which the journal's checkpoint may still reference. The mark is an empty file named after the
+/// offset, so that it can be created on a full disk, where only removing segments frees space.
 pub fn mark_log_start(dir: &Path, offset: Offset) -> Result<(), StorageError> {
     let path = dir.join(super::segment::file_name(offset, LOG_START));
     File::create(&path).map_err(|e| StorageError::io(&path, e))?;
@@ -91,7 +91,7 @@ pub fn mark_log_start(dir: &Path, offset: Offset) -> Result<(), StorageError> {
     Ok(())
 }
 
-/// Notes that the log starts at `offset` after all, below what is noted so far.
+/// Moves the persisted log start offset back to `offset`.
 pub fn lower_log_start(dir: &Path, offset: Offset) -> Result<(), StorageError> {
     mark_log_start(dir, offset)?;
     for (later, path) in log_start_marks(dir)? {
@@ -102,12 +102,12 @@ pub fn lower_log_start(dir: &Path, offset: Offset) -> Result<(), StorageError> {
     sync_dir(dir)
 }
 
-/// The offset last noted by [`mark_log_start`].
+/// The offset last recorded by [`mark_log_start`].
 pub fn marked_log_start(dir: &Path) -> Result<Option<Offset>, StorageError> {
     Ok(log_start_marks(dir)?.into_iter().map(|m| m.0).max())
 }
 
-/// Forgets what an earlier log in the same folder has noted.
+/// Removes the log start marks that an earlier log left in the directory.
 pub fn clear_log_start(dir: &Path) -> Result<(), StorageError> {
     for (_, path) in log_start_marks(dir)? {
         std::fs::remove_file(&path).map_err(|e| StorageError::io(&path, e))?;
@@ -119,7 +119,7 @@ fn log_start_marks(dir: &Path) -> Result<Vec<(Offset, PathBuf)>, StorageError> {
     named_by_offset(dir, LOG_START)
 }
 
-/// Files of a folder whose name is an offset and whose extension is `suffix`, in any order.
+/// Lists the files in `dir` that are named `<offset>.<suffix>`, in any order.
 pub fn named_by_offset(dir: &Path, suffix: &str) -> Result<Vec<(Offset, PathBuf)>, StorageError> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(dir).map_err(|e| StorageError::io(dir, e))? {
@@ -134,7 +134,7 @@ pub fn named_by_offset(dir: &Path, suffix: &str) -> Result<Vec<(Offset, PathBuf)
     Ok(found)
 }
 
-/// Makes new and removed names of a folder durable.
+/// Makes the creation and removal of directory entries durable.
 pub fn sync_dir(dir: &Path) -> Result<(), StorageError> {
     #[cfg(test)]
     crate::test_disk::wait_for_disk().map_err(|e| StorageError::io(dir, e))?;
@@ -143,7 +143,7 @@ pub fn sync_dir(dir: &Path) -> Result<(), StorageError> {
         .map_err(|e| StorageError::io(dir, e))
 }
 
-/// Whether names of a folder have changed since it was last synced.
+/// Tracks whether a directory's entries have changed since it was last synced.
 pub struct DirSync {
     dir: PathBuf,
     needed: AtomicBool,
@@ -163,7 +163,7 @@ impl DirSync {
         self.needed.store(true, Ordering::Release);
     }
 
-    /// Makes all changes of before the call durable, also when another thread is about it.
+    /// Makes all earlier changes durable, even if another thread is already syncing.
     pub fn sync(&self) -> Result<(), StorageError> {
         let _syncing = self.syncing.lock();
         if !self.needed.swap(false, Ordering::AcqRel) {
@@ -177,13 +177,13 @@ impl DirSync {
 mod tests {
     #[test]
     fn a_torn_partition_metadata_is_written_again() {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("create a temporary directory");
         let path = dir.path().join("partition.metadata");
-        std::fs::write(&path, "version: 0").expect("half of it");
+        std::fs::write(&path, "version: 0").expect("write a partial file");
         let id = *b"\0\x01\x02\x03\x04\x05\x06\x07\x08\x09\x0a\x0b\x0c\x0d\xfe\xff";
-        super::correct_partition_metadata(dir.path(), id).expect("written");
-        let text = std::fs::read_to_string(&path).expect("text");
-        // As Kafka prints ids.
+        super::correct_partition_metadata(dir.path(), id).expect("rewrite the file");
+        let text = std::fs::read_to_string(&path).expect("read the file");
+        // Kafka's format for topic IDs.
         assert_eq!(text, "version: 0\ntopic_id: AAECAwQFBgcICQoLDA3-_w");
     }
 }

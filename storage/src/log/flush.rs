@@ -13,18 +13,18 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// A point in the log that [`FlushTicket::finish`] makes durable. Taking it is quick, so that it
-/// can be done under the lock that orders applies; finishing it waits for the disk.
+/// A point in the log that [`FlushTicket::finish`] makes durable. Taking a ticket is cheap enough
+/// to do under the lock that orders applies. Finishing it waits for the disk.
 #[must_use]
 pub struct FlushTicket {
     state: LogState,
     segments: Vec<Arc<Segment>>,
     active: Option<Arc<Segment>>,
     caching: Caching,
-    /// So small a log gets no files that only people and their tools read: of thousands of them,
-    /// most of what a checkpoint costs would be that.
+    /// A small log skips the files that only external tools read. With thousands of small logs,
+    /// those files would dominate the cost of a checkpoint.
     is_small: bool,
-    /// Set when they have changed since they were last written, with the mark that says so.
+    /// The leader epochs and their dirty flag, if they changed since they were last written.
     epochs: Option<(LeaderEpochs, Arc<AtomicBool>)>,
     dir: PathBuf,
     topic_id: [u8; 16],
@@ -33,17 +33,18 @@ pub struct FlushTicket {
 }
 
 impl PartitionLog {
-    /// Notes the present end of the log and what has to be synced for it.
+    /// Captures the current end of the log and the segments that must be synced for it.
     ///
     /// # Errors
-    /// [`StorageError::Closed`] when the log is deleted.
+    /// Returns [`StorageError::Closed`] if the log is deleted.
     pub fn begin_flush(&self) -> Result<FlushTicket, StorageError> {
         self.check_open()?;
         let writer = self.writer.lock();
         let caching = self.caching_of_all();
         let segments = self.segments.read();
         let active = segments.last().cloned();
-        // Half a copy has no applied index: a checkpoint stands for what was there before it.
+        // A partial catch-up has no applied index, so a checkpoint records the state from before
+        // it.
         let state = writer
             .before_copy
             .clone()
@@ -71,7 +72,7 @@ impl PartitionLog {
 }
 
 impl PartitionLog {
-    /// The log as it is now, `active` being its last segment.
+    /// The current state of the log, whose last segment is `active`.
     pub(super) fn state(&self, writer: &Writer, active: Option<&Segment>) -> LogState {
         let end = self.log_end_offset();
         let segments = self.segments.read_recursive();
@@ -95,10 +96,11 @@ impl PartitionLog {
 }
 
 impl FlushTicket {
-    /// Syncs, and returns the state to journal: opening the log with it gives exactly this point.
+    /// Syncs the log and returns the state to journal. Opening the log with that state restores
+    /// exactly this point.
     ///
     /// # Errors
-    /// [`StorageError::Closed`] when the log has been deleted meanwhile; I/O errors.
+    /// Returns [`StorageError::Closed`] if the log was deleted in the meantime, or an I/O error.
     pub fn finish(self) -> Result<Vec<u8>, StorageError> {
         let finished = self.sync();
         if finished.is_err()

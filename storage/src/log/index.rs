@@ -1,10 +1,11 @@
-//! Sparse offset and time index of one segment, in Kafka's file formats.
+//! The sparse offset index and time index of one segment, in Kafka's file formats.
 //!
-//! `.index`: relative offset of a batch's last record and the batch's position, 4 bytes each.
-//! `.timeindex`: timestamp, 8 bytes, and relative offset, 4 bytes. Big-endian. The entries of the
-//! segment being written live in memory and go to disk with the segment's sync, once there are
-//! many. Of those on disk memory keeps only a few, or it would grow by 5 MB for each GB of small
-//! batches: the batches between them are looked through, and the file is asked only around damage.
+//! An `.index` entry holds the relative offset of a batch's last record and the batch's position, 4
+//! bytes each. A `.timeindex` entry holds an 8-byte timestamp and a 4-byte relative offset. All are
+//! big-endian. The entries of the active segment are kept in memory and, once there are many,
+//! written when the segment is synced. Only a sample of the persisted entries stays in memory,
+//! which would otherwise grow by 5 MB per GB of small batches. Lookups scan the batches between
+//! samples and read the file only near corrupt data.
 
 use super::files::sync_data;
 use super::segment::file_name;
@@ -18,30 +19,31 @@ use std::path::{Path, PathBuf};
 pub(super) const OFFSET_ENTRY_BYTES: usize = 8;
 pub(super) const TIME_ENTRY_BYTES: usize = 12;
 
-/// Bytes of a segment being written that may have no entries on disk: who opens it reads their
-/// headers, in half a millisecond. To make, write and sync two files takes as long, and thousands
-/// of small partitions would do it.
+/// Bytes of the active segment that may lack index entries on disk. Scanning their headers on open
+/// takes half a millisecond. Creating, writing and syncing two files takes as long, and thousands
+/// of small partitions would each pay that.
 pub(super) const UNINDEXED_MAX: u64 = 1 << 20;
 
-/// Of so many bytes of a segment, the last entry stays in memory: of offsets,
+/// One offset entry stays in memory per this many segment bytes.
 const OFFSETS_APART: u64 = 64 << 10;
-/// and of times, which are seldom asked for.
+/// One time entry stays in memory per this many segment bytes. Time lookups are rare.
 const TIMES_APART: u64 = 1 << 20;
-/// How far before a batch the index may lead, unless batches or `index.interval.bytes` are large.
+/// Maximum distance from an index position to the requested batch, unless batches or
+/// `index.interval.bytes` are large.
 pub const INDEX_STEP_MAX: u64 = 2 * OFFSETS_APART;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OffsetEntry {
     /// Offset of the batch's last record, relative to the segment's base offset.
     pub relative: u32,
-    /// Where the batch begins.
+    /// Position of the batch in the segment.
     pub position: u32,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TimeEntry {
     pub timestamp: i64,
-    /// Last record of the batch that holds `timestamp`.
+    /// Relative offset of the last record of the batch that holds `timestamp`.
     pub relative: u32,
 }
 
@@ -53,15 +55,15 @@ pub struct SegmentIndex {
     /// The largest timestamp so far, indexed or not.
     latest: Option<TimeEntry>,
     bytes_since_entry: u64,
-    /// How many of those in memory are in the files, too,
+    /// Numbers of in-memory entries that are also in the files.
     persisted_offsets: usize,
     persisted_times: usize,
-    /// and how many are only there.
+    /// Numbers of entries that are only in the files.
     dropped_offsets: usize,
     dropped_times: usize,
-    /// The segment is closed: its files are there, whether or not they have entries.
+    /// Set once the segment is closed. Its index files must then exist, even if empty.
     sealed: bool,
-    /// The files may hold what is not synced.
+    /// Whether the files may hold unsynced data.
     unsynced: bool,
 }
 
@@ -88,9 +90,9 @@ impl SegmentIndex {
         }
     }
 
-    /// Reads the files back and cuts entries past `bytes` of the segment, which a crash may have
-    /// left. `None` when they cannot be those of a segment of that length; `closed` ones are
-    /// complete.
+    /// Loads the index files and truncates entries beyond `bytes` of the segment, which a crash may
+    /// have left. Returns `None` if the files do not match a segment of that length. The index of a
+    /// `closed` segment must be complete.
     pub fn load(
         dir: &Path,
         base_offset: Offset,
@@ -105,7 +107,7 @@ impl SegmentIndex {
         }
         index.latest = index.times.last().copied();
         index.sealed = closed;
-        // The process may have ended before it synced them.
+        // The process may have exited before syncing the files.
         index.unsynced = !closed;
         index.persisted_offsets = index.offsets.len();
         index.persisted_times = index.times.len();
@@ -117,7 +119,7 @@ impl SegmentIndex {
         Ok(Some(index))
     }
 
-    /// Drops most entries that the files have from memory; the last ones stay.
+    /// Drops most persisted entries from memory, keeping the last of each interval.
     fn thin_out(&mut self) {
         if self.last_position() < UNINDEXED_MAX {
             return;
@@ -134,8 +136,8 @@ impl SegmentIndex {
         self.dropped_times += keep_last(&mut self.times, &mut self.persisted_times, stretch);
     }
 
-    /// The index of offsets with all its entries, which come closer to a damaged batch. `None` when
-    /// this one has them, or the file is not what was written.
+    /// Loads the full offset index, to narrow down a corrupt batch. Returns `None` if all entries
+    /// are already in memory or the file differs from what was written.
     pub fn with_all_offsets(&self) -> Option<SegmentIndex> {
         if self.dropped_offsets == 0 {
             return None;
@@ -171,8 +173,8 @@ impl SegmentIndex {
             if past_the_end && !closed {
                 return true;
             }
-            // The first batch has no entry: zeros are what a loss of power leaves of a file that
-            // had begun.
+            // The first batch has no entry, so zeros are the result of a power failure during the
+            // first write.
             let follows = self.offsets.last().map_or(entry.position > 0, |l| {
                 l.relative < entry.relative && l.position < entry.position
             });
@@ -181,7 +183,7 @@ impl SegmentIndex {
             }
             self.offsets.push(entry);
         }
-        // A closed segment without entries is short: reading it again costs nothing.
+        // A closed segment without entries is short and cheap to scan again.
         whole && !(closed && self.offsets.is_empty())
     }
 
@@ -196,7 +198,7 @@ impl SegmentIndex {
                 timestamp: i64::from_be_bytes(timestamp),
                 relative: be_u32(&entry[8..]),
             };
-            // The entry that closes a segment lies behind the last one of the offset index.
+            // The entry written when a segment is closed lies beyond the last offset entry.
             if entry.relative > last && !closed {
                 return true;
             }
@@ -212,7 +214,7 @@ impl SegmentIndex {
         whole && (self.offsets.is_empty() || !self.times.is_empty())
     }
 
-    /// Takes note of a batch; adds entries when `interval` bytes have passed since the last ones.
+    /// Records a batch, and adds entries once `interval` bytes have passed since the previous ones.
     pub fn add(&mut self, offset: OffsetEntry, time: Option<TimeEntry>, bytes: u64, interval: u32) {
         if let Some(time) = time {
             self.latest = Some(time);
@@ -225,8 +227,8 @@ impl SegmentIndex {
         self.bytes_since_entry += bytes;
     }
 
-    /// Where there are offsets there are times, so that a time index that was lost is noticed: −1
-    /// stands for records without a timestamp.
+    /// An index with offset entries always has time entries, so that a lost time index is detected.
+    /// −1 stands for records without a timestamp.
     fn push_latest(&mut self) {
         let without = self.offsets.last().map(|last| TimeEntry {
             timestamp: -1,
@@ -248,7 +250,7 @@ impl SegmentIndex {
         self.times.shrink_to_fit();
     }
 
-    /// The same without entries, to be filled again.
+    /// An empty index for the same files, to be rebuilt.
     pub fn emptied(&self) -> SegmentIndex {
         SegmentIndex::at(self.offset_path.clone(), self.time_path.clone())
     }
@@ -270,7 +272,7 @@ impl SegmentIndex {
         self.offsets.last().copied()
     }
 
-    /// Position to scan from to find `relative`: its batch begins there or later.
+    /// The position from which to scan for `relative`. Its batch starts there or later.
     pub fn position_before(&self, relative: u64) -> u64 {
         let after = self
             .offsets
@@ -280,15 +282,15 @@ impl SegmentIndex {
             .map_or(0, |i| u64::from(self.offsets[i].position))
     }
 
-    /// An indexed batch that ends at or before `relative`, and one that begins after it.
+    /// Returns an indexed batch that ends at or before `relative`, and one that starts after it.
     pub fn entries_around(&self, relative: u32) -> (Option<OffsetEntry>, Option<OffsetEntry>) {
         let after = self.offsets.partition_point(|e| e.relative <= relative);
         let first = after.checked_sub(1).map(|i| self.offsets[i]);
-        // The next one may hold `relative` itself: entries tell where a batch ends.
+        // Entries hold the last offset of a batch, so the next one may contain `relative` itself.
         (first, self.offsets.get(after + 1).copied())
     }
 
-    /// Relative offset below which no timestamp is as late as `timestamp`.
+    /// A relative offset below which all timestamps are earlier than `timestamp`.
     pub fn offset_before_timestamp(&self, timestamp: i64) -> u32 {
         let after = self.times.partition_point(|e| e.timestamp < timestamp);
         after.checked_sub(1).map_or(0, |i| self.times[i].relative)
@@ -302,8 +304,8 @@ impl SegmentIndex {
         self.sealed || unsynced || self.last_position() - written >= UNINDEXED_MAX
     }
 
-    /// Makes the files durable if they are due; for one caller at a time. The lock is free while the
-    /// disk is waited for: every append and every read needs it.
+    /// Makes the files durable if they are due. Must not be called concurrently. Releases the lock
+    /// while waiting for the disk, because every append and read needs it.
     pub fn sync_if_due(index: &RwLock<SegmentIndex>) -> Result<(), StorageError> {
         let mut locked = index.write();
         if !locked.is_due() {
@@ -320,7 +322,7 @@ impl SegmentIndex {
         if synced.is_ok() {
             locked.thin_out();
         } else {
-            // Pages that failed may count as clean: they are written again.
+            // The kernel may mark pages clean after a failed write, so write them again.
             locked.persisted_offsets = locked.persisted_offsets.min(offsets);
             locked.persisted_times = locked.persisted_times.min(times);
             locked.unsynced = true;
@@ -328,12 +330,12 @@ impl SegmentIndex {
         synced
     }
 
-    /// Writes entries not yet in the files. Costs nothing when there are none.
+    /// Writes the entries that are not in the files yet. Does nothing if there are none.
     pub fn persist(&mut self) -> Result<(), StorageError> {
         self.write_new(false).map(drop)
     }
 
-    /// The same, and gives the files to a caller that will `sync` them.
+    /// Writes the new entries and returns the files, for a caller that will `sync` them.
     fn write_new(&mut self, sync: bool) -> Result<Vec<(PathBuf, File)>, StorageError> {
         let mut files = Vec::new();
         let mut bytes = Vec::new();
@@ -363,8 +365,8 @@ impl SegmentIndex {
         Ok(files)
     }
 
-    /// Whether a file has to be touched: there is something new, something to sync, or what is
-    /// there belongs to an index that was thrown away.
+    /// Whether a file must be written: there are new or unsynced entries, or its contents belong to
+    /// a discarded index.
     fn must_write(&self, path: &Path, bytes: &[u8], at: usize, sync: bool) -> bool {
         let first = at == 0 && (self.sealed || path.exists());
         let kept = at > 0 && sync && self.unsynced;
@@ -373,8 +375,8 @@ impl SegmentIndex {
 }
 
 impl SegmentIndex {
-    /// Writes the files of a closed segment: after a crash each is whole or not there at all. It
-    /// can be read meanwhile.
+    /// Writes the index files of a closed segment atomically: after a crash each is complete or
+    /// absent. The index stays readable meanwhile.
     pub fn write_whole(index: &RwLock<SegmentIndex>) -> Result<(), StorageError> {
         let index = index.upgradable_read();
         index.replace_files()?;
@@ -402,7 +404,8 @@ impl SegmentIndex {
     }
 }
 
-/// Of the first `count` entries keeps the last of each `stretch`, and counts these; how many went.
+/// Thins the first `count` entries to the last one of each `bucket` and updates `count`. Returns
+/// the number of entries removed.
 fn keep_last<T: Copy>(
     entries: &mut Vec<T>,
     count: &mut usize,
@@ -442,7 +445,7 @@ fn cut(path: &Path, bytes: usize, kept: usize) -> Result<(), StorageError> {
     cut().map_err(|e| StorageError::io(path, e))
 }
 
-/// Writes at `at`; at 0 the file is made anew.
+/// Writes at position `at`. At position 0 the file is recreated.
 pub(super) fn append(path: &Path, bytes: &[u8], at: usize) -> Result<File, StorageError> {
     let write = || -> std::io::Result<File> {
         let file = if at == 0 {

@@ -1,5 +1,5 @@
-//! Looks at the files of a partition's folder without opening the log: for people and tools, beside
-//! a broker or after it has stopped. Reads only, in bounded memory, and goes on behind damage.
+//! Inspects the files of a partition directory without opening the log, whether or not a broker is
+//! running. It is read-only, uses bounded memory and continues past corrupt data.
 
 use super::index::{OFFSET_ENTRY_BYTES, TIME_ENTRY_BYTES, be_u32, read_file};
 pub use super::txn_index::AbortedTransaction;
@@ -12,63 +12,64 @@ use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-/// Bytes read at once while a readable batch is searched for.
+/// Read size when searching for the next valid batch.
 const SEARCH_BYTES: usize = 1 << 20;
 
 /// One batch of a segment.
 #[derive(Debug, Clone)]
 pub struct SegmentBatch {
-    /// Where in the file it begins.
+    /// Position in the file.
     pub position: u64,
     pub header: BatchHeader,
     /// The whole batch.
     pub bytes: Bytes,
 }
 
-/// What stands at a place of a segment.
+/// A region of a segment file.
 #[derive(Debug, Clone)]
 pub enum SegmentPart {
-    /// A batch whose checksum and records agree.
+    /// A batch with a valid checksum and valid records.
     Batch(SegmentBatch),
-    /// Bytes `[from, to)` are no batch; at `to` one begins again, or the file ends.
+    /// Bytes `[from, to)` are not a valid batch. `to` is the next batch or the end of the file.
     Unreadable { from: u64, to: u64, reason: String },
-    /// Bytes from here to the end of the file are zero: reserved, not written yet.
+    /// The rest of the file is zeros: preallocated and not written yet.
     Reserved { from: u64, to: u64 },
 }
 
-/// The segments of a partition's folder, in order of their base offset.
+/// Lists the segments of a partition directory, sorted by base offset.
 ///
 /// # Errors
-/// [`StorageError::Io`] when the folder cannot be read.
+/// Returns [`StorageError::Io`] if the directory cannot be read.
 pub fn segments(dir: &Path) -> Result<Vec<(Offset, PathBuf)>, StorageError> {
     let mut segments = super::files::named_by_offset(dir, "log")?;
     segments.sort_unstable();
     Ok(segments)
 }
 
-/// Offsets may be missing between batches of segments that begin below this: compaction has been
-/// there. From the segment being written on, and in topics never compacted, there are none missing.
+/// Segments that start below this offset were compacted and may have offset gaps. The active
+/// segment and topics that were never compacted have no gaps.
 ///
 /// # Errors
-/// [`StorageError::Io`]; [`StorageError::Corrupt`] when compaction's notes are unreadable.
+/// Returns [`StorageError::Io`], or [`StorageError::Corrupt`] if the compaction state is invalid.
 pub fn gaps_below(dir: &Path) -> Result<Offset, StorageError> {
     Ok(super::compaction::CompactionState::read(dir)?.gaps_below)
 }
 
-/// Reads one segment's parts one after another.
+/// Reads the parts of one segment sequentially.
 pub struct SegmentReader {
     file: File,
     path: PathBuf,
     length: u64,
     position: u64,
     base_offset: Offset,
-    /// Where the next batch begins at the earliest.
+    /// The lowest valid base offset of the next batch.
     next_offset: Offset,
 }
 
 impl SegmentReader {
     /// # Errors
-    /// [`StorageError::Io`]; [`StorageError::Corrupt`] when the name is no offset.
+    /// Returns [`StorageError::Io`], or [`StorageError::Corrupt`] if the file name is not an
+    /// offset.
     pub fn open(path: &Path) -> Result<SegmentReader, StorageError> {
         let base_offset = base_of(path)?;
         let file = File::open(path).map_err(|e| StorageError::io(path, e))?;
@@ -86,15 +87,15 @@ impl SegmentReader {
         })
     }
 
-    /// Bytes of the file.
+    /// Size of the file.
     pub fn file_bytes(&self) -> u64 {
         self.length
     }
 
-    /// The next part; `None` at the end.
+    /// Returns the next part, or `None` at the end of the file.
     ///
     /// # Errors
-    /// [`StorageError::Io`].
+    /// Returns [`StorageError::Io`] if the file cannot be read.
     pub fn next_part(&mut self) -> Result<Option<SegmentPart>, StorageError> {
         let from = self.position;
         if from >= self.length {
@@ -125,7 +126,7 @@ impl SegmentReader {
         Ok(buffer)
     }
 
-    /// The batch at a place, or why there is none.
+    /// The batch at `position`, or the reason why it is invalid.
     fn batch_at(&self, position: u64) -> Result<Result<SegmentBatch, String>, StorageError> {
         let header = match BatchHeader::parse(&self.read(position, HEADER_BYTES)?) {
             Ok(header) => header,
@@ -149,35 +150,35 @@ impl SegmentReader {
         let left = self.length - position;
         if header.size_in_bytes() as u64 > left {
             return Err(format!(
-                "the batch says {} bytes, the file has {left} more",
+                "the batch declares {} bytes, but only {left} remain in the file",
                 header.size_in_bytes()
             ));
         }
         if header.base_offset < self.next_offset || header.base_offset > i64::MAX / 2 {
             return Err(format!(
-                "the batch begins with offset {}, {} was due",
+                "the batch starts at offset {}, expected at least {}",
                 header.base_offset, self.next_offset
             ));
         }
         if header.last_offset().saturating_sub(self.base_offset) > i64::from(i32::MAX) {
             return Err(format!(
-                "the batch begins with offset {}, too far from the segment's first",
+                "the batch starts at offset {}, too far from the segment's base offset",
                 header.base_offset
             ));
         }
         if header.last_offset_delta < 0 || header.record_count < 0 {
-            return Err("the batch counts less than nothing".to_owned());
+            return Err("the batch has a negative record count or offset delta".to_owned());
         }
         Ok(())
     }
 
-    /// The first place from `from` on where a whole batch begins.
+    /// Finds the first position at or after `from` where a valid batch starts.
     fn search(&self, from: u64) -> Result<Option<u64>, StorageError> {
         let mut at = from;
         while at < self.length {
             let window = self.read(at, SEARCH_BYTES + HEADER_BYTES)?;
             for start in 0..window.len().saturating_sub(HEADER_BYTES).min(SEARCH_BYTES) {
-                // The magic byte rules out nearly every place before anything else is looked at.
+                // The magic byte cheaply rules out nearly every position.
                 if window[start + 16] != 2 {
                     continue;
                 }
@@ -206,12 +207,12 @@ impl SegmentReader {
     }
 }
 
-/// Whether checksum, records and counts agree.
+/// Checks that the checksum, the records and the counts are consistent.
 fn check(header: &BatchHeader, bytes: &[u8]) -> Result<(), String> {
     let crc = batch_crc(bytes);
     if crc != header.crc {
         return Err(format!(
-            "CRC-32C is {crc:08x}, the batch says {:08x}",
+            "CRC-32C is {crc:08x}, but the batch header has {:08x}",
             header.crc
         ));
     }
@@ -239,7 +240,7 @@ fn check(header: &BatchHeader, bytes: &[u8]) -> Result<(), String> {
 pub struct IndexedOffset {
     /// Last offset of the batch.
     pub offset: Offset,
-    /// Where it begins.
+    /// Position of the batch in the segment.
     pub position: u64,
 }
 
@@ -247,14 +248,15 @@ pub struct IndexedOffset {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct IndexedTime {
     pub timestamp_ms: i64,
-    /// Last offset of the batch that holds it.
+    /// Last offset of the batch that holds the timestamp.
     pub offset: Offset,
 }
 
-/// The entries of a segment's `.index` file; a file that is not there has none.
+/// Reads a segment's `.index` file. A missing file has no entries.
 ///
 /// # Errors
-/// [`StorageError::Io`]; [`StorageError::Corrupt`] when entries are cut or do not grow.
+/// Returns [`StorageError::Io`], or [`StorageError::Corrupt`] if entries are truncated or not
+/// increasing.
 pub fn offset_index(path: &Path) -> Result<Vec<IndexedOffset>, StorageError> {
     let base = base_of(path)?;
     let entry = |entry: &[u8]| IndexedOffset {
@@ -266,10 +268,10 @@ pub fn offset_index(path: &Path) -> Result<Vec<IndexedOffset>, StorageError> {
     entries(path, OFFSET_ENTRY_BYTES, entry, grows)
 }
 
-/// The entries of a segment's `.timeindex` file; a file that is not there has none.
+/// Reads a segment's `.timeindex` file. A missing file has no entries.
 ///
 /// # Errors
-/// As [`offset_index`].
+/// See [`offset_index`].
 pub fn time_index(path: &Path) -> Result<Vec<IndexedTime>, StorageError> {
     let base = base_of(path)?;
     let entry = |entry: &[u8]| {
@@ -285,11 +287,11 @@ pub fn time_index(path: &Path) -> Result<Vec<IndexedTime>, StorageError> {
     entries(path, TIME_ENTRY_BYTES, entry, grows)
 }
 
-/// The aborted transactions of a segment's `.txnindex` file; a file that is not there has none.
+/// Reads the aborted transactions in a segment's `.txnindex` file. A missing file has none.
 ///
 /// # Errors
-/// [`StorageError::Io`]; [`StorageError::Corrupt`] when entries are cut, damaged, or their markers
-/// are not in order.
+/// Returns [`StorageError::Io`], or [`StorageError::Corrupt`] if entries are truncated or corrupt,
+/// or their markers are out of order.
 pub fn aborted_transactions(path: &Path) -> Result<Vec<AbortedTransaction>, StorageError> {
     let base = base_of(path)?;
     let grows = |a: &Option<AbortedTransaction>, b: &Option<AbortedTransaction>| {
@@ -298,16 +300,16 @@ pub fn aborted_transactions(path: &Path) -> Result<Vec<AbortedTransaction>, Stor
     };
     let entries = entries(path, TXN_ENTRY_BYTES, AbortedTransaction::parse, grows)?;
     let whole: Option<Vec<_>> = entries.into_iter().collect();
-    // All the others come after the first.
+    // The entries are increasing, so checking the first is enough.
     let whole = whole.filter(|all| all.first().is_none_or(|first| first.last_offset >= base));
-    whole.ok_or_else(|| StorageError::corrupt(path, "entry 0 is damaged"))
+    whole.ok_or_else(|| StorageError::corrupt(path, "entry 0 is corrupt"))
 }
 
 fn base_of(path: &Path) -> Result<Offset, StorageError> {
     let base = path
         .file_stem()
         .and_then(|stem| stem.to_str()?.parse().ok());
-    base.ok_or_else(|| StorageError::corrupt(path, "the file's name is no offset"))
+    base.ok_or_else(|| StorageError::corrupt(path, "the file name is not an offset"))
 }
 
 fn entries<T>(
@@ -330,7 +332,7 @@ fn entries<T>(
     if left > 0 {
         return Err(StorageError::corrupt(
             path,
-            format!("{left} bytes too many"),
+            format!("{left} trailing bytes"),
         ));
     }
     Ok(entries)

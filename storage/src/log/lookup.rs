@@ -1,4 +1,4 @@
-//! Finds offsets by time (ListOffsets).
+//! Finds offsets by timestamp (ListOffsets).
 
 use super::PartitionLog;
 use super::segment::Segment;
@@ -11,7 +11,7 @@ use std::sync::Arc;
 pub type TimestampedOffset = (i64, Offset, LeaderEpoch);
 
 impl PartitionLog {
-    /// The first record, at or after the log start, whose timestamp is at least `timestamp`.
+    /// The first record at or after the log start offset whose timestamp is at least `timestamp`.
     pub fn offset_for_timestamp(
         &self,
         timestamp: i64,
@@ -78,8 +78,8 @@ fn max_timestamp_from(segment: &Segment, start: Offset) -> Result<Option<i64>, S
     look.map(|_| max)
 }
 
-/// First record from `from` on that `matches(timestamp, offset)`, in batches whose largest
-/// timestamp is `interesting`.
+/// Finds the first record at or after `from` for which `matches(timestamp, offset)` holds. Scans
+/// only batches whose maximum timestamp passes `batch_filter`.
 fn scan(
     segment: &Segment,
     from: Offset,
@@ -105,7 +105,7 @@ fn scan(
                 if batch_crc(&batch) != header.crc {
                     return Err(error.into());
                 }
-                // The producer sent it so. Where the header's word is all there is, take it.
+                // The producer sent undecodable records. Fall back to the timestamp in the header.
                 let first = from.min(header.last_offset()).max(header.base_offset);
                 look(header.max_timestamp, first);
             }

@@ -1,31 +1,31 @@
-//! Gives damaged stretches of a segment their bytes back, copied from another replica.
+//! Repairs corrupt ranges of a segment with bytes copied from another replica.
 //!
-//! As long as neither replica has compacted them, the same records are the same bytes on both, so
-//! that a stretch between two indexed batches can be replaced in place: its length and offsets are
-//! known from the index. Otherwise the segment is written anew ([`PartitionLog::splice`]).
+//! Until either replica compacts them, the same records are byte-identical on both. A range between
+//! two indexed batches can then be overwritten in place, because the index gives its length and
+//! offsets. Otherwise the segment is rewritten ([`PartitionLog::splice`]).
 
 use super::PartitionLog;
 use crate::batch::{BatchHeader, batch_crc};
 use crate::error::StorageError;
 use crate::ids::Offset;
 
-/// The bytes from one indexed batch up to the next one.
+/// The bytes of a segment from one indexed batch up to the next.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stretch {
     pub(super) segment_base: Offset,
     pub(super) position: u64,
-    /// How many bytes replace it.
+    /// Length of the range.
     pub bytes: usize,
-    /// An offset of its first batch.
+    /// An offset within the first batch.
     pub from: Offset,
-    /// Offsets from here on lie behind it.
+    /// Offsets from this one on lie beyond the range.
     pub until: Offset,
-    /// Compaction may have taken batches out of it.
+    /// Whether compaction may have removed batches from the range.
     pub sparse: bool,
 }
 
 impl PartitionLog {
-    /// The stretch that holds `offset`.
+    /// The range that holds `offset`.
     pub fn stretch_of(&self, offset: Offset) -> Option<Stretch> {
         let segments = self.segments.read();
         let at = segments
@@ -50,15 +50,15 @@ impl PartitionLog {
         })
     }
 
-    /// Writes `batches`, which another replica has where this one has `stretch`.
+    /// Overwrites `range` with `batches`, the same range as another replica holds it.
     ///
     /// # Errors
-    /// [`StorageError::Corrupt`] when they are not what belongs there; I/O errors.
+    /// Returns [`StorageError::Corrupt`] if the batches do not match the range, or an I/O error.
     pub fn mend(&self, stretch: &Stretch, batches: &[u8]) -> Result<(), StorageError> {
         let wrong = |reason: String| StorageError::corrupt(&self.dir, reason);
         if batches.len() != stretch.bytes {
             return Err(wrong(format!(
-                "{} bytes for a stretch of {}",
+                "received {} bytes to repair a range of {} bytes",
                 batches.len(),
                 stretch.bytes
             )));
@@ -74,7 +74,7 @@ impl PartitionLog {
             );
             if size > rest.len() || !follows || batch_crc(&rest[..size]) != header.crc {
                 return Err(wrong(format!(
-                    "the copy for offset {} is damaged itself",
+                    "the replacement batch for offset {} is corrupt",
                     header.base_offset
                 )));
             }
@@ -82,7 +82,9 @@ impl PartitionLog {
             rest = &rest[size..];
         }
         if next.is_none_or(|next| next > stretch.until) {
-            return Err(wrong("the copy goes too far".to_owned()));
+            return Err(wrong(
+                "the replacement batches extend beyond the range".to_owned(),
+            ));
         }
         let segment = {
             let segments = self.segments.read();
@@ -93,7 +95,7 @@ impl PartitionLog {
         };
         match segment {
             Some(segment) => segment.overwrite(stretch.position, batches),
-            // Deleted meanwhile: nobody misses it.
+            // The segment was deleted in the meantime and needs no repair.
             None => Ok(()),
         }
     }

@@ -1,16 +1,16 @@
-//! Whether a log's folder is there, for those who are about to make files in it.
+//! Guards file creation in a log's directory against the deletion of the log.
 
 use crate::error::StorageError;
 use parking_lot::{RwLock, RwLockReadGuard};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// A folder must not get files while it is removed, nor after that: a new partition of the same
-/// name may have it then.
+/// Prevents files from being created in a directory during or after its removal, when it may belong
+/// to a new partition of the same name.
 pub struct Presence {
     dir: PathBuf,
     gone: AtomicBool,
-    /// Held for reading by those who make files.
+    /// Read-locked by threads that create files.
     used: RwLock<()>,
 }
 
@@ -23,17 +23,17 @@ impl Presence {
         }
     }
 
-    /// As long as the answer is held the folder stays. Not to be asked for by one who holds one.
+    /// Keeps the directory from being removed while the guard is held. Not reentrant.
     ///
     /// # Errors
-    /// [`StorageError::Closed`] when the log is deleted.
+    /// Returns [`StorageError::Closed`] if the log is deleted.
     pub fn hold(&self) -> Result<RwLockReadGuard<'_, ()>, StorageError> {
         let held = self.used.read();
         self.check().map(|()| held)
     }
 
     /// # Errors
-    /// [`StorageError::Closed`] when the log is deleted.
+    /// Returns [`StorageError::Closed`] if the log is deleted.
     pub fn check(&self) -> Result<(), StorageError> {
         if self.is_gone() {
             return Err(StorageError::Closed {
@@ -47,7 +47,7 @@ impl Presence {
         self.gone.load(Ordering::Acquire)
     }
 
-    /// From now on nobody makes files here, and nobody is about it.
+    /// Forbids further file creation and waits until all guards are released.
     pub fn end(&self) {
         self.gone.store(true, Ordering::Release);
         drop(self.used.write());

@@ -1,52 +1,54 @@
-//! What each idempotent producer has written last (KIP-98): refuses gaps, recognises repetitions,
-//! knows which transaction is open.
+//! The state of idempotent producers (KIP-98): rejects sequence gaps, detects duplicates and tracks
+//! open transactions.
 //!
-//! Everything here is decided by what was applied, so that all replicas agree. That includes time:
-//! a producer is forgotten by a replicated [`ProducerExpiry`], never by a replica's own clock.
+//! The state depends only on applied entries, so that all replicas agree. This includes time: a
+//! producer is expired by a replicated [`ProducerExpiry`], never by a replica's own clock.
 
 use crate::batch::{BatchHeader, EndTxnMarker, sequence_add};
 use crate::defect::Defect;
 use crate::ids::{Offset, ProducerId};
 use std::collections::HashMap;
 
-/// Batches remembered for each producer: as many as a client may have in flight.
+/// Batches retained per producer: the most that a client may have in flight.
 const BATCHES_KEPT: usize = 5;
 
-/// Who wrote a batch and what was checked before it was proposed.
+/// The source of a batch, and what was verified before it was proposed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum BatchOrigin {
-    /// A producer. A transactional batch may only go on with a transaction that is open here.
+    /// A producer. A transactional batch may only continue a transaction that is open in this
+    /// partition.
     #[default]
     Client,
-    /// A producer whose transaction the coordinator knows to be under way in this partition
-    /// (KIP-890): it may begin here. `last_marker` is the offset of the producer's last marker when
-    /// the coordinator was asked: another one since then means that the transaction has ended.
+    /// A producer whose transaction includes this partition, as verified by the coordinator
+    /// (KIP-890). The batch may start the transaction here. `last_marker` is the offset of the
+    /// producer's last marker at verification time; a newer marker means that the transaction has
+    /// ended.
     Verified { last_marker: Option<Offset> },
     /// A transaction coordinator's marker. With `bumped` (transaction version 2) it carries the
-    /// epoch of the *next* transaction, so one that finds a transaction of its own epoch is a
-    /// late repetition.
+    /// epoch of the *next* transaction, so a marker that finds an open transaction of its own epoch
+    /// is a late duplicate.
     Coordinator { bumped: bool },
-    /// A coordinator of this broker, whose own state is in this partition, with markers too. It has
-    /// checked everything; the batch is appended only if its header names exactly the offset and
-    /// the leader epoch it would get.
+    /// A local coordinator that stores its state, including markers, in this partition. The
+    /// coordinator has validated the batch, which is appended only if its header has exactly the
+    /// offset and leader epoch that it would be assigned.
     Fenced,
 }
 
-/// Why a batch is refused.
+/// The reason why a batch is rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ProducerRejection {
     /// `OUT_OF_ORDER_SEQUENCE_NUMBER`
     OutOfOrderSequence { expected: i32, got: i32 },
     /// `INVALID_PRODUCER_EPOCH`
     StaleEpoch { current: i16, got: i16 },
-    /// `INVALID_TXN_STATE`: outside of a transaction that the coordinator knows, or not
-    /// transactional although one is open.
+    /// `INVALID_TXN_STATE`: the batch is outside any transaction known to the coordinator, or is
+    /// not transactional although a transaction is open.
     InvalidTxnState,
-    /// `TRANSACTION_COORDINATOR_FENCED`: a marker of a coordinator that has been replaced.
+    /// `TRANSACTION_COORDINATOR_FENCED`: the marker is from a coordinator that has been replaced.
     CoordinatorFenced { current: i32, got: i32 },
 }
 
-/// One remembered batch.
+/// Metadata of a batch, retained for duplicate detection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProducedBatch {
     pub base_sequence: i32,
@@ -59,38 +61,40 @@ pub struct ProducedBatch {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProducerState {
     pub epoch: i16,
-    /// Of the epoch, oldest first. A plain vector that grows by one: most producers write little.
+    /// The last batches of the current epoch, oldest first. Grows by one element at a time, because
+    /// most producers write little.
     pub batches: Vec<ProducedBatch>,
-    /// Largest timestamp of the last batch, for tools.
+    /// Largest timestamp of the last batch, for admin tools.
     pub last_timestamp: i64,
-    /// Of the last marker.
+    /// Coordinator epoch of the last marker.
     pub coordinator_epoch: Option<i32>,
-    /// Where the open transaction began in this partition.
+    /// First offset of the open transaction in this partition.
     pub txn_first_offset: Option<Offset>,
     pub last_marker: Option<Offset>,
-    /// When the first expiry after the last batch was proposed; `None` when there was none yet.
+    /// The time of the first expiry proposed after the last batch, or `None` if there has been
+    /// none.
     pub idle_since_ms: Option<i64>,
 }
 
-/// What to do with a batch.
+/// The result of validating a batch against the producer state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ProducerCheck {
     Append,
     Duplicate(ProducedBatch),
-    /// A marker that was written already.
+    /// The marker was already written.
     MarkerRepeated(Offset),
     Reject(ProducerRejection),
 }
 
-/// A leader's decision about who is forgotten; a command in the partition's Raft log. Producers
-/// with an open transaction stay.
+/// A leader's command in the partition's Raft log that expires idle producers. Producers with an
+/// open transaction are kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProducerExpiry {
     /// The leader's clock.
     pub now_ms: i64,
     /// `producer.id.expiration.ms`
     pub expiration_ms: i64,
-    /// Producers kept at most; those idle for longest go first.
+    /// Maximum number of producers to keep. The longest idle are evicted first.
     pub keep_max: u64,
 }
 
@@ -98,25 +102,25 @@ pub struct ProducerExpiry {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Producers {
     states: HashMap<ProducerId, ProducerState>,
-    /// Producers from this id on that are not in `states` have never written here; of those before
-    /// it, some have been forgotten.
+    /// A producer with this ID or higher that is not in `states` has never written to this
+    /// partition. Lower IDs may have expired.
     forgotten_below: ProducerId,
     /// See [`Producers::require_first_sequences`].
     requires_first: bool,
 }
 
 impl Producers {
-    /// A producer that has never written here begins at sequence 0, from now on. A client that
-    /// pipelines may have the next batch on the way while its first one is refused, because the
-    /// leader changes or too few replicas are in sync: written first, it would stand before a
-    /// batch that comes again. Kafka takes any sequence from a producer it does not know
-    /// (KIP-360), since it cannot tell it from one that it has forgotten.
+    /// Requires a producer that has never written to this partition to start at sequence 0. A
+    /// pipelining client may have its second batch in flight when the first is rejected, because of
+    /// a leader change or too few in-sync replicas. Accepting the second would order it before the
+    /// retry of the first. Kafka accepts any sequence from an unknown producer (KIP-360), because
+    /// it cannot distinguish a new producer from an expired one.
     pub fn require_first_sequences(&mut self) {
         self.requires_first = true;
     }
 
-    /// Decides about a batch without changing anything. Rules as in Kafka's `ProducerAppendInfo`
-    /// and `UnifiedLog`; `marker` is what a control batch holds.
+    /// Validates a batch without changing state, by the rules of Kafka's `ProducerAppendInfo` and
+    /// `UnifiedLog`. `marker` is the content of a control batch.
     pub fn check(
         &self,
         header: &BatchHeader,
@@ -140,7 +144,7 @@ impl Producers {
         }
         match state {
             Some(state) => state.check_batch(header, origin),
-            // In a transaction only if the coordinator knows of it.
+            // A transaction may start only if the coordinator has verified it.
             None if header.is_transactional()
                 && origin != (BatchOrigin::Verified { last_marker: None }) =>
             {
@@ -156,17 +160,17 @@ impl Producers {
         }
     }
 
-    /// Whether a producer that is not known has surely never written here.
+    /// Whether an unknown producer has certainly never written to this partition.
     fn is_new(&self, id: ProducerId) -> bool {
         self.requires_first && id >= self.forgotten_below
     }
 
-    /// One past the highest id that was forgotten.
+    /// One past the highest expired producer ID.
     pub fn forgotten_below(&self) -> ProducerId {
         self.forgotten_below
     }
 
-    /// Remembers a batch that got `base_offset`. `Some` when a transaction began with it.
+    /// Records a batch appended at `base_offset`. Returns `Some` if it started a transaction.
     pub fn appended(&mut self, header: &BatchHeader, base_offset: Offset) -> Option<Offset> {
         if !header.is_idempotent() {
             return None;
@@ -188,7 +192,8 @@ impl Producers {
         None
     }
 
-    /// Remembers a marker that got `offset`; gives where the transaction began that it ended.
+    /// Records a marker appended at `offset`. Returns the first offset of the transaction that it
+    /// ended.
     pub fn marked(
         &mut self,
         header: &BatchHeader,
@@ -201,7 +206,7 @@ impl Producers {
         state.txn_first_offset.take()
     }
 
-    /// The producer of `header`, now writing in that epoch.
+    /// The state of the header's producer, advanced to the header's epoch.
     fn entry(&mut self, header: &BatchHeader) -> &mut ProducerState {
         let state = self
             .states
@@ -224,13 +229,12 @@ impl Producers {
         self.states.len()
     }
 
-    /// Takes over what a checkpoint says: the producers themselves follow by
-    /// [`Producers::restore`].
+    /// Restores the expiry bound from a checkpoint. [`Producers::restore`] restores the producers.
     pub fn restore_forgotten(&mut self, below: ProducerId) {
         self.forgotten_below = below;
     }
 
-    /// Replaces what is known by what another replica knows.
+    /// Replaces the state with that of another replica.
     pub fn replace(&mut self, other: Producers) {
         *self = Producers {
             requires_first: self.requires_first,
@@ -238,7 +242,7 @@ impl Producers {
         };
     }
 
-    /// Puts a producer's state back; `None` takes it out.
+    /// Restores a producer's state, or removes the producer if `state` is `None`.
     pub fn restore(&mut self, id: ProducerId, state: Option<ProducerState>) {
         match state {
             Some(state) => {
@@ -250,8 +254,8 @@ impl Producers {
         }
     }
 
-    /// Whether an expiry proposed now would change anything that matters: somebody wrote since the
-    /// last one, somebody has been idle for long enough, or there are too many.
+    /// Whether an expiry proposed now would have an effect: a producer has written since the last
+    /// one, a producer has been idle long enough, or there are too many.
     pub fn wants_expiry(&self, expiry: &ProducerExpiry) -> bool {
         self.states.len() as u64 > expiry.keep_max
             || self.states.values().any(|s| match s.idle_since_ms {
@@ -260,7 +264,7 @@ impl Producers {
             })
     }
 
-    /// Applies a leader's decision.
+    /// Applies an expiry that the leader proposed.
     pub fn expire(&mut self, expiry: &ProducerExpiry) {
         for state in self.states.values_mut() {
             state.idle_since_ms.get_or_insert(expiry.now_ms);
@@ -292,7 +296,7 @@ impl Producers {
         self.states.shrink_to_fit();
     }
 
-    /// Sorted, so that equal states have equal bytes.
+    /// Sorted by ID, so that equal states encode to equal bytes.
     pub fn sorted(&self) -> Vec<(ProducerId, &ProducerState)> {
         let mut all: Vec<_> = self.states.iter().map(|(id, s)| (*id, s)).collect();
         all.sort_by_key(|(id, _)| *id);
@@ -357,7 +361,7 @@ impl ProducerState {
         }
         if bumped && header.producer_epoch == self.epoch {
             return match (self.txn_first_offset, self.last_marker) {
-                // The next transaction has begun: this one's marker was written long ago.
+                // The next transaction has started, so this marker was written earlier.
                 (Some(_), _) => stale,
                 (None, Some(offset)) if self.batches.is_empty() => {
                     ProducerCheck::MarkerRepeated(offset)
@@ -376,7 +380,7 @@ impl ProducerState {
             });
         }
         let same_epoch = header.producer_epoch == self.epoch;
-        // First of all: a repetition may come after its transaction has ended.
+        // Check this first: a duplicate may arrive after its transaction has ended.
         if same_epoch && let Some(known) = self.repetition(header) {
             if Defect::NoDedupe.is_on() {
                 return ProducerCheck::Append;
@@ -404,7 +408,7 @@ impl ProducerState {
             .copied()
     }
 
-    /// `newest` is the last batch of the header's epoch: without one the sequence begins at 0.
+    /// `newest` is the last batch of the header's epoch. Without one, the sequence must start at 0.
     fn check_sequence(
         &self,
         header: &BatchHeader,
@@ -415,9 +419,9 @@ impl ProducerState {
         if first == expected {
             return ProducerCheck::Append;
         }
-        // Also for what looks like a repetition of a batch from before the last ones: whether that
-        // was written can no longer be told, and producers take DUPLICATE_SEQUENCE_NUMBER
-        // for success.
+        // This includes apparent duplicates of batches older than the retained ones. Whether those
+        // were written is no longer known, and producers treat DUPLICATE_SEQUENCE_NUMBER as
+        // success.
         ProducerCheck::Reject(ProducerRejection::OutOfOrderSequence {
             expected,
             got: first,

@@ -11,21 +11,21 @@ use std::fs::File;
 use std::io::IoSliceMut;
 use std::sync::Arc;
 
-/// Pages that were written together mostly leave the page cache together.
+/// Sampling interval of the page cache probe. Pages written together are usually evicted together.
 const LOOK_EVERY_BYTES: usize = 128 * 1024;
 
-/// Whole batches of one read.
+/// The complete batches returned by one read.
 #[derive(Debug, Clone, Default)]
 pub struct LogRead {
     /// Slices of the mapped segments, in order.
     pub slices: Vec<Slice>,
     /// Sum of the slices' lengths.
     pub bytes: usize,
-    /// Every batch below this offset, from `from` on, is in the slices.
+    /// The slices hold every batch from `from` up to this offset.
     pub next_offset: Offset,
-    /// Compaction may have taken batches out: offsets that are missing do not exist any more.
+    /// Whether compaction may have removed batches, so that missing offsets no longer exist.
     pub sparse: bool,
-    /// What may be read goes on in a later segment than the one that `from` is in.
+    /// Whether readable data continues in a later segment than the one that holds `from`.
     pub is_behind: bool,
 }
 
@@ -38,12 +38,12 @@ impl LogRead {
 }
 
 impl PartitionLog {
-    /// Reads whole batches from the one that holds `from` on, as long as they lie below `upper` and
-    /// within `max_bytes`; with `min_one_batch` at least one, however large. The first batch may
-    /// begin before `from`, as in Kafka.
+    /// Reads complete batches, starting with the one that holds `from`, while they lie below
+    /// `upper` and fit in `max_bytes`. With `min_one_batch`, returns at least one batch regardless
+    /// of its size. As in Kafka, the first batch may start before `from`.
     ///
     /// # Errors
-    /// [`StorageError::OffsetOutOfRange`] unless `start ≤ from ≤ end`.
+    /// Returns [`StorageError::OffsetOutOfRange`] unless `start ≤ from ≤ end`.
     pub fn read(
         &self,
         from: Offset,
@@ -76,7 +76,7 @@ impl PartitionLog {
             match read_segment(&segment, upper, left, first_free, &mut read) {
                 Ok(true) => {}
                 Ok(false) => break,
-                // What comes before the damage is still served; the next read meets it.
+                // Serve the data before the corrupt batch. The next read reports the error.
                 Err(_) if read.bytes > 0 => break,
                 Err(error) => return Err(error),
             }
@@ -84,8 +84,8 @@ impl PartitionLog {
         Ok(read)
     }
 
-    /// Has up to `bytes` from `offset` on read from the disk, in larger steps than a look at each
-    /// page would. Errors are left to whoever reads the page.
+    /// Loads up to `bytes` starting at `offset` from disk, in larger reads than page faults would
+    /// cause. Errors surface when the page is accessed.
     pub fn prefetch(&self, offset: Offset, bytes: usize) {
         if let Some(segment) = self.segments_from(offset).first()
             && let Ok(Some(position)) = segment.position_of(offset)
@@ -102,8 +102,7 @@ impl PartitionLog {
         }
     }
 
-    /// Whether up to `bytes` from `offset` on seem to be in the page cache. Not where that cannot be
-    /// told.
+    /// Whether up to `bytes` starting at `offset` appear to be in the page cache. False if unknown.
     pub fn is_in_page_cache(&self, offset: Offset, mut bytes: u64) -> bool {
         self.segments_from(offset).iter().all(|segment| {
             let from = segment.position_before(offset);
@@ -122,13 +121,13 @@ impl PartitionLog {
         segments[first..].iter().take(4).cloned().collect()
     }
 
-    /// Whether `from` lies before the segment being written.
+    /// Whether `from` lies before the active segment.
     pub fn is_behind(&self, from: Offset) -> bool {
         let segments = self.segments.read();
         segments.last().is_some_and(|last| from < last.base_offset)
     }
 
-    /// Bytes between `from` and the end of the log, roughly: how far behind a reader is.
+    /// Approximate number of bytes between `from` and the end of the log: a reader's lag.
     pub fn bytes_behind(&self, from: Offset) -> u64 {
         let segments = self.segments.read();
         let after = segments.partition_point(|s| s.base_offset <= from);
@@ -144,7 +143,7 @@ impl PartitionLog {
     }
 }
 
-/// Adds a segment's batches to `read`; true when the next segment may follow.
+/// Adds a segment's batches to `read`. Returns true if the read may continue in the next segment.
 fn read_segment(
     segment: &Segment,
     upper: Offset,
@@ -162,7 +161,7 @@ fn read_segment(
     let end = segment.bytes();
     let mut to = position;
     let mut more = true;
-    // Where the last batch is mapped, and the first that is read from there.
+    // The mapping of the last batch, and the position of the first batch read from that mapping.
     let mut part: Option<(View, u64)> = None;
     let mut copied = Copied::new(segment, position.saturating_add(max_bytes as u64))?;
     while to < end {
@@ -177,7 +176,7 @@ fn read_segment(
         let batch_end = to + header.size_in_bytes() as u64;
         let within = (batch_end - position) as usize <= max_bytes;
         if header.base_offset >= upper && segment.follows(&header, read.next_offset) {
-            // What compaction has taken out below `upper` counts as read.
+            // Offsets that compaction removed below `upper` count as read.
             read.next_offset = read.next_offset.max(upper);
         }
         if header.base_offset >= upper || !(within || first_free) {
@@ -188,14 +187,14 @@ fn read_segment(
             && header.base_offset <= read.next_offset
             && read.next_offset <= header.last_offset();
         let in_place = holds_first || segment.follows(&header, read.next_offset);
-        // Damaged records are nobody's records: what comes before them is still served.
+        // Never serve a corrupt batch, but do serve the batches before it.
         match copied.is_intact(&header, to) {
             Ok(true) if in_place => {}
             _ if to > position => {
                 more = false;
                 break;
             }
-            Ok(_) => return Err(segment.damaged(to, "its checksum or offset is wrong")),
+            Ok(_) => return Err(segment.damaged(to, "invalid checksum or offset")),
             Err(error) => return Err(error),
         }
         if let Some((last, from)) = part.take_if(|(last, _)| batch_end > last.end()) {
@@ -214,7 +213,7 @@ fn read_segment(
     Ok(more)
 }
 
-/// Whether `[from, to)` of `file` seems to be in the page cache. Not where that cannot be told.
+/// Whether `[from, to)` of `file` appears to be in the page cache. False if unknown.
 fn is_in_page_cache(file: &File, from: u64, to: u64) -> bool {
     use rustix::io::{ReadWriteFlags, preadv2};
     let mut places = (from..to).step_by(LOOK_EVERY_BYTES);

@@ -1,36 +1,36 @@
-//! Up to where a partition may be read.
+//! The offsets up to which a partition may be read.
 
 use super::PartitionLog;
 use crate::defect::Defect;
 use crate::ids::Offset;
 use std::sync::atomic::Ordering;
 
-/// Ends of what readers may see, both of the same moment.
+/// A consistent snapshot of the high watermark and the last stable offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReadableEnds {
     /// For `read_uncommitted`: the end of the log.
     pub high_watermark: Offset,
-    /// For `read_committed`: the first offset of the earliest open transaction, else the high
+    /// For `read_committed`: the first offset of the earliest open transaction, or else the high
     /// watermark.
     pub last_stable_offset: Offset,
 }
 
 impl PartitionLog {
-    /// Both ends as they are now.
+    /// The current watermarks.
     pub fn readable_ends(&self) -> ReadableEnds {
         self.readable_ends_while(|| ())
     }
 
-    /// End of what a `read_committed` consumer may see.
+    /// The offset below which a `read_committed` consumer may read.
     pub fn last_stable_offset(&self) -> Offset {
         self.readable_ends().last_stable_offset
     }
 
-    /// `between` runs after each look at the end: the worst moment for the log to change.
+    /// Calls `between` after each load of the end offset, the worst moment for the log to change.
     pub(super) fn readable_ends_while(&self, mut between: impl FnMut()) -> ReadableEnds {
-        // A transaction is noted as open before its first batch moves the end, and as ended after
-        // its marker has: with the same end before and after, the two belong together. Else
-        // an end of within a transaction could meet the news that it has ended.
+        // A transaction is marked open before its first batch advances the end, and closed after
+        // its marker does. If the end is the same before and after, the two values are consistent.
+        // Otherwise an end from inside a transaction could be paired with the state after it ended.
         let (end, first_open) = loop {
             let end = self.end.load(Ordering::Acquire);
             between();
@@ -44,7 +44,7 @@ impl PartitionLog {
         } else {
             first_open
         };
-        // The log may have been cut in front beyond the beginning of an open transaction.
+        // The log start offset may have advanced past the start of an open transaction.
         let stable = first_open.max(self.start.load(Ordering::Acquire)).min(end);
         ReadableEnds {
             high_watermark: end,

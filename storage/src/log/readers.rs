@@ -1,14 +1,15 @@
-//! Whether consumers read a replica: they do where it leads, and elsewhere when they say so.
+//! Tracks whether consumers read a replica. A leader always counts as read, and a follower after a
+//! recent fetch.
 //!
-//! What a follower writes need not stay in the page cache for nobody, and it need not hear at once
-//! what is committed.
+//! A follower without readers need not keep its writes in the page cache, nor learn of commits
+//! immediately.
 
 use super::PartitionLog;
 use std::sync::atomic::{AtomicU8, Ordering};
 
-/// It leads.
+/// The replica is the leader.
 const ALWAYS: u8 = u8::MAX;
-/// A consumer has come: for so many passes of [`Readers::pass`] another may follow.
+/// Number of [`ReadActivity::tick`] calls for which a fetch keeps the replica marked as read.
 const LATELY: u8 = 2;
 
 pub struct Readers(AtomicU8);
@@ -25,9 +26,9 @@ impl Readers {
     }
 
     fn come(&self) {
-        // Each fetch says so, and mostly in vain.
+        // Every fetch calls this, so skip the store if nothing would change.
         if self.0.load(Ordering::Relaxed) < LATELY {
-            // It may have begun to lead just now.
+            // The replica may have just become the leader.
             self.0.fetch_max(LATELY, Ordering::Relaxed);
         }
     }
@@ -41,13 +42,13 @@ impl Readers {
 }
 
 impl PartitionLog {
-    /// Says whether this replica leads, and is read for that.
+    /// Sets whether this replica is the leader, which always counts as read.
     pub fn set_leads(&self, leads: bool) {
         let passes = if leads { ALWAYS } else { 0 };
         self.readers.0.store(passes, Ordering::Relaxed);
     }
 
-    /// A consumer reads here, though another replica leads.
+    /// Records that a consumer fetched from this follower.
     pub fn note_reader(&self) {
         self.readers.come();
     }
@@ -71,7 +72,7 @@ mod tests {
             readers.pass();
             assert!(
                 readers.are_there(),
-                "there was one since the last pass but one"
+                "the last fetch was less than two ticks ago"
             );
             readers.pass();
             assert!(!readers.are_there());

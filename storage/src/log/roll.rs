@@ -1,4 +1,4 @@
-//! When a segment ends and the next one begins.
+//! Decides when to roll the active segment.
 
 use super::append::fits_offsets;
 use super::segment::Segment;
@@ -9,8 +9,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 impl PartitionLog {
-    /// Starts a new segment when the present one is older than `segment.ms`, less its share of
-    /// `segment.jitter.ms`; of a compacted log also before a record stays uncompacted for too long.
+    /// Rolls the active segment if it is older than `segment.ms` minus its share of
+    /// `segment.jitter.ms`. A compacted log also rolls in time to meet `max.compaction.lag.ms`.
     pub fn maybe_roll(&self, now_ms: i64) {
         let Ok(_there) = self.presence.hold() else {
             return;
@@ -25,7 +25,7 @@ impl PartitionLog {
         }
     }
 
-    /// The segment `header` goes to; a new one when the present one is full.
+    /// Returns the segment for the batch of `header`, rolling the active one if it is full.
     pub(super) fn segment_for(&self, header: &BatchHeader) -> Arc<Segment> {
         let size = header.size_in_bytes() as u64;
         let segment_bytes = self.config.read().segment_bytes;
@@ -37,7 +37,7 @@ impl PartitionLog {
             {
                 active
             }
-            // An empty segment that is too small for the batch is replaced, not kept.
+            // Replace an empty segment that is too small for the batch.
             Some(active) if active.bytes() == 0 => {
                 self.segments.write().pop();
                 self.roll(size)
@@ -46,7 +46,7 @@ impl PartitionLog {
         }
     }
 
-    /// Ends the segment being written and starts the next one at the end offset.
+    /// Closes the active segment and starts a new one at the log end offset.
     pub(super) fn roll(&self, batch_bytes: u64) -> Arc<Segment> {
         let base = self.log_end_offset();
         let segment_bytes = self.config.read().segment_bytes;
@@ -62,8 +62,8 @@ impl PartitionLog {
     }
 }
 
-/// Bytes that a segment may have. Large ones end up to a quarter sooner: what is under way when one
-/// ends is written twice, and partitions that are written to alike should not all do that at once.
+/// Maximum size of a segment. Large segments roll up to a quarter earlier: batches in flight during
+/// a roll are written twice, and evenly loaded partitions should not all roll at once.
 fn segment_size_max(segment_bytes: u64, dir: &Path, base: Offset) -> u64 {
     const LARGE_BYTES: u64 = 64 << 20;
     if segment_bytes < LARGE_BYTES {
@@ -75,8 +75,8 @@ fn segment_size_max(segment_bytes: u64, dir: &Path, base: Offset) -> u64 {
     segment_bytes - u64::from(hasher.finalize()) % (segment_bytes / 4)
 }
 
-/// Milliseconds after which a segment ends. The jitter keeps partitions that were made together
-/// from ending their segments together for ever.
+/// Maximum age of a segment in milliseconds. The jitter keeps partitions that were created together
+/// from always rolling together.
 fn segment_age_max(config: &LogConfig, segment: &Segment) -> i64 {
     let mut age_ms = config.segment_ms;
     if config.compact && config.max_compaction_lag_ms > 0 {
@@ -108,6 +108,10 @@ mod tests {
         sizes.sort_unstable();
         sizes.dedup_by_key(|size| *size >> 20);
         assert!(sizes.len() > 30, "{sizes:?}");
-        assert_eq!(size(1 << 20, 1, 0), 1 << 20, "a small one");
+        assert_eq!(
+            size(1 << 20, 1, 0),
+            1 << 20,
+            "small segments have no jitter"
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! What compaction has to remember: one small file in the partition's folder.
+//! Persistent compaction state, stored in one small file in the partition directory.
 
 use crate::error::StorageError;
 use crate::ids::Offset;
@@ -10,30 +10,30 @@ const NAME: &str = "compaction";
 const VERSION: u32 = 1;
 const CRC_BYTES: usize = 4;
 
-/// How far the log is compacted.
+/// Compaction progress of a log.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct CompactionState {
     #[prost(uint32, tag = "1")]
     version: u32,
-    /// Segments that begin below this offset may have gaps between their batches.
+    /// Segments that start below this offset may have gaps between their batches.
     #[prost(int64, tag = "2")]
     pub gaps_below: Offset,
-    /// Below this offset the log has been compacted: no key is twice in it.
+    /// The log is compacted below this offset: no key occurs twice.
     #[prost(int64, tag = "3")]
     pub clean_until: Offset,
-    /// When the first of the tombstones and markers that are left may go.
+    /// The earliest delete horizon of the remaining tombstones and markers.
     #[prost(int64, optional, tag = "4")]
     pub horizon_ms: Option<i64>,
-    /// Tombstones and markers below this offset may be gone, so that a log that has older records
-    /// from elsewhere must not be continued from this one: it would not learn that they are
-    /// deleted.
+    /// Tombstones and markers below this offset may have been dropped. A replica with older records
+    /// must not simply continue from this log, because it would miss their deletion.
     #[prost(int64, tag = "5")]
     pub gone_below: Offset,
 }
 
 impl CompactionState {
     /// # Errors
-    /// [`StorageError::Corrupt`]: without it, gaps that are right cannot be told from damage.
+    /// Returns [`StorageError::Corrupt`] if the file is invalid. Without it, compaction gaps cannot
+    /// be distinguished from corruption.
     pub fn read(dir: &Path) -> Result<CompactionState, StorageError> {
         let path = dir.join(NAME);
         let bytes = match std::fs::read(&path) {
@@ -45,13 +45,13 @@ impl CompactionState {
         let corrupt = |reason: &str| StorageError::corrupt(&path, reason);
         let (crc, message) = bytes
             .split_first_chunk::<CRC_BYTES>()
-            .ok_or_else(|| corrupt("cut"))?;
+            .ok_or_else(|| corrupt("truncated file"))?;
         if u32::from_be_bytes(*crc) != crc32fast::hash(message) {
-            return Err(corrupt("its checksum is wrong"));
+            return Err(corrupt("checksum mismatch"));
         }
         let state = CompactionState::decode(message).map_err(|e| corrupt(&e.to_string()))?;
         if state.version == 0 {
-            return Err(corrupt("it has no version"));
+            return Err(corrupt("missing version"));
         }
         if state.version != VERSION {
             let what = format!("compaction version {}", state.version);
@@ -60,7 +60,7 @@ impl CompactionState {
         Ok(state)
     }
 
-    /// Durable when it returns.
+    /// Writes the state and makes it durable.
     pub fn write(&self, dir: &Path) -> Result<(), StorageError> {
         let message = CompactionState {
             version: VERSION,
@@ -73,7 +73,7 @@ impl CompactionState {
         files::sync_dir(dir)
     }
 
-    /// Forgets what an earlier log in the same folder has noted.
+    /// Removes the state that an earlier log left in the directory.
     pub fn clear(dir: &Path) -> Result<(), StorageError> {
         let path = dir.join(NAME);
         match std::fs::remove_file(&path) {
@@ -91,7 +91,10 @@ mod tests {
     fn is_read_as_written_and_damage_shows() {
         let dir = crate::test_disk::scratch();
         let read = || CompactionState::read(dir.path());
-        assert_eq!(read().expect("nothing yet"), CompactionState::default());
+        assert_eq!(
+            read().expect("read a missing file"),
+            CompactionState::default()
+        );
         let state = CompactionState {
             gaps_below: 70,
             clean_until: 60,
@@ -99,14 +102,14 @@ mod tests {
             gone_below: 40,
             version: VERSION,
         };
-        state.write(dir.path()).expect("written");
+        state.write(dir.path()).expect("write the state");
         assert_eq!(read().expect("read"), state);
         let path = dir.path().join(NAME);
-        let bytes = std::fs::read(&path).expect("the file");
+        let bytes = std::fs::read(&path).expect("read the file");
         for at in 0..bytes.len() {
             let mut damaged = bytes.clone();
             damaged[at] ^= 4;
-            std::fs::write(&path, damaged).expect("damaged");
+            std::fs::write(&path, damaged).expect("corrupt the file");
             assert!(
                 matches!(read(), Err(StorageError::Corrupt { .. })),
                 "byte {at}"
@@ -119,9 +122,12 @@ mod tests {
         let message = newer.encode_to_vec();
         let mut bytes = crc32fast::hash(&message).to_be_bytes().to_vec();
         bytes.extend_from_slice(&message);
-        std::fs::write(&path, bytes).expect("written");
+        std::fs::write(&path, bytes).expect("write the file");
         assert!(matches!(read(), Err(StorageError::Newer { .. })));
-        CompactionState::clear(dir.path()).expect("cleared");
-        assert_eq!(read().expect("nothing"), CompactionState::default());
+        CompactionState::clear(dir.path()).expect("clear the state");
+        assert_eq!(
+            read().expect("read after clearing"),
+            CompactionState::default()
+        );
     }
 }

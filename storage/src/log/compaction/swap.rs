@@ -1,14 +1,14 @@
-//! Puts a segment that was written anew in the place of those it replaces. A crash at any point
-//! leaves the old ones, or enough to finish with the new one at the next start:
+//! Swaps a rewritten segment in for the segments it replaces. A crash at any point leaves either
+//! the old segments or enough to complete the swap at the next startup:
 //!
-//! 1. `N.cleaned` or `N.spliced` is whole and durable; it becomes `N.swap`. From here on the new
-//!    segment counts.
-//! 2. The files of the old segments go, except `N.log`; `N.txnswap`, if there is one, becomes
-//!    `N.txnindex`.
-//! 3. `N.swap` becomes `N.log`, in whose place it is.
-//! 4. The indexes of the new segment are written. Without them they are built anew at a start.
+//! 1. The complete and durable `N.cleaned` or `N.spliced` is renamed to `N.swap`. This is the
+//!    commit point.
+//! 2. The files of the old segments are removed, except `N.log`. `N.txnswap`, if present, is
+//!    renamed to `N.txnindex`.
+//! 3. `N.swap` is renamed over `N.log`.
+//! 4. The indexes of the new segment are written. If they are missing, they are rebuilt at startup.
 //!
-//! Readers that still have an old segment keep its file by its handle.
+//! Readers of an old segment keep its file alive through their open handle.
 
 use super::Closed;
 use super::crash_point;
@@ -29,17 +29,17 @@ use std::sync::Arc;
 /// Suffix of a segment that replaces those it overlaps.
 const SWAP: &str = "swap";
 const INDEXES: [&str; 3] = ["index", "timeindex", "txnindex"];
-/// Indexes that can be built anew from the segment alone.
+/// Indexes that can be rebuilt from the segment alone.
 const REBUILT: [&str; 2] = ["index", "timeindex"];
 
 impl PartitionLog {
-    /// Replaces `old`, whose new form is durable under the name `written`; false when the log has
-    /// changed so that they are no longer its closed segments. Tombstones and markers that are
-    /// gone with that lie below `gone_below`.
+    /// Replaces `old` with `new`, which is durable at the path `written`. Returns false if `old`
+    /// are no longer closed segments of the log. The tombstones and markers that the swap drops lie
+    /// below `gone_below`.
     ///
     /// # Errors
-    /// I/O errors. After one past the point of no return nothing more is compacted or removed until
-    /// the next start, which finishes the work.
+    /// Returns an I/O error. After an error past the commit point, nothing is compacted or removed
+    /// until the next startup completes the swap.
     pub(super) fn swap(
         &self,
         new: Segment,
@@ -50,7 +50,7 @@ impl PartitionLog {
         let Some((_, end)) = old.last() else {
             return Ok(false);
         };
-        // From now on gaps below here are right, whatever becomes of the rest.
+        // From here on, gaps below this offset are legitimate, whether or not the swap completes.
         self.note_compaction(|state| {
             state.gaps_below = state.gaps_below.max(*end);
             state.gone_below = state.gone_below.max(gone_below);
@@ -58,8 +58,8 @@ impl PartitionLog {
         let _swap = self.swap_lock.lock();
         {
             let mut writer = self.writer.lock();
-            // While a copy is under way checkpoints stand for what was there before it: the segment
-            // they know as being written must stay as it is, if anything is in it.
+            // During a catch-up, checkpoints record the earlier state. Its active segment must not
+            // change unless it is empty.
             let copying = writer
                 .before_copy
                 .as_ref()
@@ -87,7 +87,10 @@ impl PartitionLog {
         if renamed.is_ok()
             && let Err(error) = SegmentIndex::write_whole(&new.index)
         {
-            tracing::warn!("indexes of a compacted segment, built at the next start: {error}");
+            tracing::warn!(
+                "cannot write the indexes of a compacted segment; they will be rebuilt at the \
+                 next startup: {error}"
+            );
         }
         writer = self.writer.lock();
         match renamed {
@@ -105,7 +108,7 @@ impl PartitionLog {
         }
     }
 
-    /// Where `old` are in the list of segments, if they still are closed neighbours there.
+    /// The position of `old` in the segment list, if they are still adjacent closed segments.
     fn place_of(&self, old: &[Closed]) -> Option<usize> {
         let segments = self.segments.read();
         let (first, end) = (&old.first()?.0, old.last()?.1);
@@ -118,7 +121,7 @@ impl PartitionLog {
 
     fn commit_swap(&self, new: &Segment, written: &Path, old: &[Closed]) -> Result<(), NotSwapped> {
         let swap = new.path().with_extension(SWAP);
-        // The name of the new file is durable before it counts.
+        // Make the new file's name durable before committing to it.
         sync_dir(&self.dir).map_err(NotSwapped::Undone)?;
         crash_point::passed();
         std::fs::rename(written, &swap)
@@ -129,13 +132,13 @@ impl PartitionLog {
 }
 
 enum NotSwapped {
-    /// Nothing has happened.
+    /// The swap failed before the commit point and changed nothing.
     Undone(StorageError),
-    /// What is on disk is not what is in memory.
+    /// The swap failed after the commit point, so disk and memory disagree.
     Half(StorageError),
 }
 
-/// Everything after the point of no return; may be done again.
+/// Performs the steps after the commit point. Idempotent.
 fn finish(
     dir: &Path,
     base: Offset,
@@ -149,7 +152,7 @@ fn finish(
     remove_files(&log, &REBUILT).map_err(io)?;
     let aborted = log.with_extension(TXN_SWAP);
     match std::fs::rename(&aborted, log.with_extension("txnindex")) {
-        // Done before a crash, or there are none.
+        // Already renamed before a crash, or there are no aborted transactions.
         Err(e) if e.kind() == io::ErrorKind::NotFound => {}
         done => done.map_err(io)?,
     }
@@ -167,10 +170,10 @@ fn finish(
     sync_dir(dir)
 }
 
-/// Finishes or forgets what a crash has interrupted; before any segment is opened.
+/// Completes or discards a swap that a crash interrupted. Call it before opening any segment.
 ///
 /// # Errors
-/// I/O errors; [`StorageError::Corrupt`] when a durable file is not whole.
+/// Returns an I/O error, or [`StorageError::Corrupt`] if a committed swap file is incomplete.
 pub fn recover(dir: &Path) -> Result<(), StorageError> {
     remove_all(dir, &[CLEANED, SPLICED])?;
     for (base, path) in named_by_offset(dir, SWAP)? {
@@ -183,10 +186,10 @@ pub fn recover(dir: &Path) -> Result<(), StorageError> {
     Ok(())
 }
 
-/// Removes the traces of compaction along with the segments they belong to.
+/// Removes compaction's temporary files, for use when their segments are removed.
 ///
 /// # Errors
-/// I/O errors.
+/// Returns an I/O error.
 pub fn forget(dir: &Path) -> Result<(), StorageError> {
     remove_all(dir, &[CLEANED, SPLICED, SWAP, TXN_SWAP])
 }
@@ -200,7 +203,7 @@ fn remove_all(dir: &Path, suffixes: &[&str]) -> Result<(), StorageError> {
     Ok(())
 }
 
-/// Offset after the last batch of a file of whole batches.
+/// The offset after the last batch of a file that consists of complete batches.
 fn end_of(path: &Path) -> Result<Offset, StorageError> {
     let io = |e| StorageError::io(path, e);
     let file = File::open(path).map_err(io)?;
@@ -214,5 +217,5 @@ fn end_of(path: &Path) -> Result<Offset, StorageError> {
         end = Some(header.last_offset() + 1);
     }
     end.filter(|_| position == length)
-        .ok_or_else(|| StorageError::corrupt(path, "it was durable and is not whole"))
+        .ok_or_else(|| StorageError::corrupt(path, "the synced swap file is incomplete"))
 }

@@ -1,27 +1,27 @@
-//! Which batches of finished transactions compaction may drop (Kafka's rules).
+//! Decides which batches of completed transactions compaction may drop, following Kafka's rules.
 //!
-//! Records of aborted transactions go at once. A marker stays until a compaction has found none of
-//! its transaction's records left, and then for `delete.retention.ms` more, so that a consumer that
-//! has read some of them learns how the transaction ended.
+//! Records of aborted transactions are dropped immediately. A marker is retained until a compaction
+//! finds no records of its transaction, and for `delete.retention.ms` after that, so that a
+//! consumer that has read some of the records learns the outcome.
 
 use crate::batch::{BatchHeader, EndTxnMarker};
 use crate::ids::ProducerId;
 use crate::log::AbortedTransaction;
 use std::collections::{HashMap, HashSet, VecDeque};
 
-/// Follows transactions through a log that is read from its beginning.
+/// Tracks transactions while a log is read from its start.
 #[derive(Default)]
 pub struct Transactions {
-    /// Not reached yet, by first offset.
+    /// Aborted transactions not reached yet, sorted by first offset.
     ahead: VecDeque<AbortedTransaction>,
-    /// Aborted ones under way, and whether any record of theirs is left.
+    /// Ongoing aborted transactions, and whether any of their records was seen.
     aborted: HashMap<ProducerId, bool>,
-    /// Producers of committed ones under way that have records left.
+    /// Producers of ongoing committed transactions that still have records.
     committed: HashSet<ProducerId>,
 }
 
 impl Transactions {
-    /// `aborted` are all that touch the part of the log to be read.
+    /// `aborted` lists all aborted transactions that overlap the range to be read.
     pub fn new(mut aborted: Vec<AbortedTransaction>) -> Transactions {
         aborted.sort_unstable_by_key(|a| a.first_offset);
         Transactions {
@@ -30,8 +30,8 @@ impl Transactions {
         }
     }
 
-    /// Takes note of the next batch; true when nothing of it is needed any more, for a marker once
-    /// its delete horizon has passed.
+    /// Processes the next batch. Returns true if it can be discarded; a marker only once its delete
+    /// horizon has passed.
     pub fn may_go(&mut self, header: &BatchHeader, batch: &[u8]) -> bool {
         while let Some(next) = self.ahead.front()
             && next.first_offset <= header.last_offset()
@@ -54,7 +54,8 @@ impl Transactions {
         match EndTxnMarker::parse(batch) {
             Ok(Some(marker)) if marker.commit => !self.committed.remove(&producer),
             Ok(Some(_)) => !self.aborted.remove(&producer).unwrap_or(false),
-            // An emptied marker has been through this before; others are not ours to drop.
+            // An empty marker was already discarded by an earlier pass. Other control batches are
+            // kept.
             _ => header.record_count == 0,
         }
     }
