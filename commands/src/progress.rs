@@ -1,8 +1,8 @@
-//! A line on standard error that is written over, for a person who watches.
+//! A progress line on standard error that is overwritten in place.
 
 use std::io::IsTerminal;
 
-/// Shows something only where standard error is a terminal.
+/// Visible only if standard error is a terminal.
 #[derive(Debug, Default)]
 pub struct ProgressLine {
     shown: bool,
@@ -15,7 +15,7 @@ impl ProgressLine {
         }
     }
 
-    /// Shows nothing anywhere.
+    /// A progress line that is never shown.
     pub fn hidden() -> ProgressLine {
         ProgressLine::default()
     }
@@ -26,7 +26,7 @@ impl ProgressLine {
         }
     }
 
-    /// Takes the line away.
+    /// Erases the line.
     pub fn clear(&self) {
         self.show("");
     }

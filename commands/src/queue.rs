@@ -1,6 +1,5 @@
-//! `tidelog queue`: share groups as the queues that they are to people. What is known of one is
-//! [`status`]; [`peek`] and [`take`] print records by [`records`], [`redrive`] brings dead letters
-//! back.
+//! `tidelog queue`: presents share groups as queues. [`status`] looks up a queue, [`peek`] and
+//! [`take`] print its records through [`records`], and [`redrive`] redrives dead letters.
 
 mod describe;
 mod list;
@@ -33,34 +32,35 @@ pub struct Queue {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Show all queues: how many records wait in each, and how many are with members
+    /// List queues with their depth and in-flight records
     #[command(after_help = "Example:\n  tidelog queue list --output json")]
     List,
-    /// Show a queue by partition: what waits since when, what holds it up, what was given up
+    /// Show a queue by partition: depth, age of the oldest record, blocking records and dead
+    /// letters
     #[command(after_help = "Examples:\n  tidelog queue describe jobs\n  \
                       tidelog queue describe jobs --records")]
     Describe {
         group: String,
-        /// Show each record that a member has or gave back, not only the first of each partition
+        /// Show every in-flight or released record, not only the first of each partition
         #[arg(long)]
         records: bool,
     },
-    /// Print the records that are next, and leave them where they are
+    /// Print the next records without consuming them
     #[command(after_help = "Examples:\n  tidelog queue peek jobs\n  \
                             tidelog queue peek jobs -n 100 --long")]
     Peek(Peek),
-    /// Take records out of a queue, and print them
+    /// Consume records from a queue and print them
     ///
-    /// What is printed is dealt with, unless --give-back or --reject says otherwise.
+    /// Printed records are acknowledged, unless --give-back or --reject is given.
     #[command(after_help = "Examples:\n  tidelog queue take jobs\n  \
                             tidelog queue take jobs -n 10 --give-back\n  \
                             tidelog queue take jobs -n 1 --reject")]
     Take(Take),
-    /// Bring dead letters back to the queues that gave them up; shows how many unless --execute
+    /// Redrive dead letters to the queues they came from; a dry run unless --execute is given
     ///
-    /// A record that its topic still has is handed out again to that queue alone. Where it is gone,
-    /// the dead letter's copy is written there. Letters of other clients come back too, if they say
-    /// in headers where the record was.
+    /// If the original record is still in its topic, it is redelivered to that queue only.
+    /// Otherwise the dead letter's copy is written to the topic. Dead letters written by other
+    /// clients are also redriven if their headers identify the original record.
     #[command(after_help = "Examples:\n  tidelog queue redrive jobs\n  \
                             tidelog queue redrive jobs --reason timeout --since 2h --execute\n  \
                             tidelog queue redrive jobs --topic orders:0 --offset 17 --execute\n  \

@@ -1,4 +1,4 @@
-//! `tidelog quota`: how much users, clients and addresses may ask of a broker.
+//! `tidelog quota`: manages quotas for users, client ids and IP addresses.
 
 use crate::color::plain;
 use crate::output::{Table, Target};
@@ -10,7 +10,7 @@ use std::net::IpAddr;
 use tidelog_amounts::limits::{percentage, positive, rate, size, whole};
 use tidelog_client::{Admin, QuotaEntity, QuotaName};
 
-/// Kafka's names of the limits, in the order of the columns.
+/// Kafka's quota keys, in column order.
 const LIMITS: [&str; 5] = [
     "producer_byte_rate",
     "consumer_byte_rate",
@@ -33,13 +33,13 @@ pub struct Quota {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// List quotas: all, or those for a user, a client or an address
+    /// List quotas, optionally only those for a user, client id or IP address
     #[command(after_help = "Example:\n  tidelog quota list --user ann")]
     List(Whom),
-    /// Set limits; others that are set stay
+    /// Set limits; other limits of the quota are kept
     ///
-    /// Of several quotas for a client one counts: that for its user and client id, else for its
-    /// user, else for each user, else for its client id, else for each client.
+    /// If several quotas match a client, the first of these applies: user and client id, user,
+    /// default user, client id, default client id.
     #[command(
         after_help = "Examples:\n  tidelog quota set --user ann --produce 10MB --consume 20MB\n  \
                       tidelog quota set --user ann --client import --produce 1MB\n  \
@@ -47,7 +47,7 @@ enum Command {
                       tidelog quota set --ip 10.0.0.7 --connections 5"
     )]
     Set(Set),
-    /// Take limits back: those named, or all of the user, client or address
+    /// Remove the named limits, or all limits of a user, client id or IP address
     #[command(
         after_help = "Examples:\n  tidelog quota remove --user ann --produce\n  \
                             tidelog quota remove --user ann"
@@ -55,25 +55,25 @@ enum Command {
     Remove(Remove),
 }
 
-/// Whom a quota is for.
+/// The entity that a quota applies to.
 #[derive(Debug, Args)]
 struct Whom {
-    /// A user; all its connections to a broker share the limits
+    /// User; all its connections to a broker share the limits
     #[arg(long, value_name = "NAME", conflicts_with = "user_defaults")]
     user: Option<String>,
-    /// Each user that has no quota of its own
+    /// The default for users without their own quota
     #[arg(long)]
     user_defaults: bool,
-    /// A client id; with a user, only that user's clients of this id
+    /// Client id; with a user, only that user's clients with this id
     #[arg(long, value_name = "ID", conflicts_with = "client_defaults")]
     client: Option<String>,
-    /// Each client id that has no quota of its own
+    /// The default for client ids without their own quota
     #[arg(long)]
     client_defaults: bool,
-    /// An address
+    /// IP address
     #[arg(long, value_name = "IP", conflicts_with = "ip_defaults")]
     ip: Option<IpAddr>,
-    /// Each address that has no quota of its own
+    /// The default for IP addresses without their own quota
     #[arg(long)]
     ip_defaults: bool,
 }
@@ -82,19 +82,19 @@ struct Whom {
 struct Set {
     #[command(flatten)]
     whom: Whom,
-    /// Bytes written a second to each broker, such as 10MB
+    /// Bytes produced per second to each broker, such as 10MB
     #[arg(long, value_name = "SIZE", value_parser = rate)]
     produce: Option<f64>,
-    /// Bytes read a second from each broker, such as 10MB
+    /// Bytes consumed per second from each broker, such as 10MB
     #[arg(long, value_name = "SIZE", value_parser = rate)]
     consume: Option<f64>,
-    /// Time of each broker's threads, in percent of one: 200% are two threads
+    /// Request processing time on each broker, in percent of one thread: 200% is two threads
     #[arg(long, value_name = "PERCENT", value_parser = percentage)]
     requests: Option<f64>,
-    /// Partitions made and deleted a second, in the whole cluster
+    /// Partitions created and deleted per second, cluster-wide
     #[arg(long, value_name = "N", value_parser = positive)]
     changes: Option<f64>,
-    /// New connections a second to each broker; of addresses only
+    /// New connections per second to each broker; for IP addresses only
     #[arg(long, value_name = "N", value_parser = whole)]
     connections: Option<f64>,
 }
@@ -103,19 +103,19 @@ struct Set {
 struct Remove {
     #[command(flatten)]
     whom: Whom,
-    /// The limit on bytes written
+    /// Remove the produce rate limit
     #[arg(long)]
     produce: bool,
-    /// The limit on bytes read
+    /// Remove the consume rate limit
     #[arg(long)]
     consume: bool,
-    /// The limit on time
+    /// Remove the request time limit
     #[arg(long)]
     requests: bool,
-    /// The limit on partitions made and deleted
+    /// Remove the limit on partitions created and deleted
     #[arg(long)]
     changes: bool,
-    /// The limit on new connections
+    /// Remove the connection rate limit
     #[arg(long)]
     connections: bool,
 }
@@ -134,14 +134,17 @@ impl Whom {
     }
 
     /// # Errors
-    /// When nobody is named.
+    /// Fails if no entity is specified, or an IP address is combined with a user or client id.
     fn some_entity(&self) -> Result<QuotaEntity> {
         let entity = self.entity();
         if entity == QuotaEntity::default() {
-            bail!("for whom? Give --user NAME, --client ID, --ip IP, or one of --…-defaults");
+            bail!(
+                "no entity specified; use --user NAME, --client ID, --ip IP or one of the \
+                 --…-defaults options"
+            );
         }
         if entity.ip.is_some() && (entity.user.is_some() || entity.client_id.is_some()) {
-            bail!("a quota for an address goes with no user or client; set two");
+            bail!("an IP quota cannot be combined with a user or client id; set separate quotas");
         }
         Ok(entity)
     }
@@ -149,7 +152,7 @@ impl Whom {
 
 impl Quota {
     /// # Errors
-    /// When the cluster refuses.
+    /// Fails if the cluster rejects the request.
     pub fn run(self) -> Result<()> {
         self.target
             .administer(async |admin, json| match self.command {
@@ -160,7 +163,7 @@ impl Quota {
     }
 }
 
-/// The three fields of an entity for scripts, and which of them are defaults.
+/// An entity as JSON: its three fields, and which of them are defaults.
 fn object(entity: &QuotaEntity) -> serde_json::Value {
     let name = |name: &Option<QuotaName>| match name {
         Some(QuotaName::Of(name)) => json!(name),
@@ -259,12 +262,15 @@ impl Set {
         let given = given.filter(|(_, value)| value.is_some());
         let limits: Vec<_> = given.map(|(key, value)| (key.to_owned(), value)).collect();
         if limits.is_empty() {
-            bail!("how much? Give --produce SIZE, --consume SIZE, --requests PERCENT or another");
+            bail!(
+                "no limit specified; use --produce SIZE, --consume SIZE, --requests PERCENT or \
+                 another limit"
+            );
         }
         if entity.ip.is_some() != self.connections.is_some()
             || limits.len() > 1 && entity.ip.is_some()
         {
-            bail!("--connections is for addresses, and the only limit that they have");
+            bail!("--connections applies only to IP addresses and is their only limit");
         }
         admin.alter_quotas(&entity, &limits, false).await?;
         done(&entity, "set", json)
@@ -290,7 +296,7 @@ impl Remove {
         let limits = there.into_keys().filter(is_meant);
         let limits: Vec<_> = limits.map(|key| (key, None)).collect();
         if limits.is_empty() {
-            bail!("{entity} has no such limit; `tidelog quota list` shows those there are");
+            bail!("{entity} has no such limit; `tidelog quota list` shows the existing limits");
         }
         admin.alter_quotas(&entity, &limits, false).await?;
         done(&entity, "removed", json)

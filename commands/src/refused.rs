@@ -1,70 +1,71 @@
-//! What to change when there is no connection because of TLS or a login.
+//! Hints for connections that fail because of TLS or authentication.
 
 use tidelog_client::Error;
 
-/// Parts of what a failed connection says, and what to do then. The first that fits counts.
+/// Fragments of connection errors, each with its hint. The first match wins.
 const OF_CONNECTIONS: &[(&[&str], &str)] = &[
     (
         &["no bearer token"],
-        "no broker was asked, as the login needs a token first",
+        "no broker was contacted, because authentication needs a token first",
     ),
     (
         &["speaks TLS"],
-        "--tls encrypts, and --tls-authorities FILE names who signs the broker's certificate; a \
-         profile keeps both (`tidelog profile add`)",
+        "use --tls to enable TLS and --tls-authorities FILE to trust the broker's CA; a \
+         profile can store both (`tidelog profile add`)",
     ),
     (
         &["no Kafka listener"],
-        "clients use the port of the broker's `listeners`, 9092 unless it is set",
+        "clients must use the port in the broker's `listeners`, 9092 by default",
     ),
-    // So do listeners for other brokers, and many that speak TLS, without a word.
+    // Peer listeners and many TLS listeners also close the connection without a response.
     (
         &["reset by peer", "closed it"],
-        "is that the port of the broker's `listeners`? If it speaks TLS, add --tls or \
-         --tls-authorities FILE; if it wants a login, --sasl-user NAME and --sasl-password-file \
-         FILE; or name a profile that has them (--profile)",
+        "is that the port in the broker's `listeners`? If it uses TLS, add --tls or \
+         --tls-authorities FILE; if it requires authentication, add --sasl-user NAME and \
+         --sasl-password-file FILE; or use a profile with these settings (--profile)",
     ),
     (
         &["alert: CertificateRequired"],
-        "it lets in who shows a certificate: give one by --tls-certificate FILE and --tls-key FILE, \
-         here or to `tidelog profile add`",
+        "the broker requires a client certificate: pass --tls-certificate FILE and --tls-key \
+         FILE, here or to `tidelog profile add`",
     ),
     (
         &["fatal alert"],
-        "it refuses the certificate of the profile, and its log says why",
+        "the broker rejected the client certificate; see its log for the reason",
     ),
     (
         &["when TLS began"],
-        "if not, name the port of a listener that does, or a profile without `tls`",
+        "if not, use the port of a TLS listener, or a profile without `tls`",
     ),
 ];
 
-/// The same of a connection that was there.
+/// Hints for errors on an established connection.
 const OF_SESSIONS: &[(&[&str], &str)] = &[(
     &["wants a login"],
-    "--sasl-user NAME and --sasl-password-file FILE log in, and so does a profile that has them \
-     (--profile)",
+    "authenticate with --sasl-user NAME and --sasl-password-file FILE, or with a profile that \
+     has them (--profile)",
 )];
 
-/// The same of a broker or a client that does not believe the other.
+/// Hints for failures to authenticate the client or the broker.
 const OF_NAMES: &[(&[&str], &str)] = &[
     (
         &[" is refused: "],
-        "that says the identity provider; --sasl-client and --sasl-secret-file, or the profile, say \
-         who asks it",
+        "this error comes from the identity provider; check --sasl-client and \
+         --sasl-secret-file, or the profile",
     ),
     (
         &["invalid_token"],
-        "the broker does not take the bearer token, and its log says why",
+        "the broker rejected the bearer token; see its log for the reason",
     ),
     (
         &["UnknownIssuer"],
-        "this client does not know who signed the broker's certificate; if it is the right broker, \
-         name that authority by --tls-authorities FILE",
+        "the broker's certificate is signed by an unknown CA; if this is the right broker, \
+         trust that CA with --tls-authorities FILE",
     ),
     (
         &["not valid for name", "NotValidForName"],
-        "connect to a name that the broker's certificate has; --tls-any-host takes it for any",
+        "connect to a host name in the broker's certificate, or skip host name verification \
+         with --tls-any-host",
     ),
     (
         &[
@@ -73,29 +74,29 @@ const OF_NAMES: &[(&[&str], &str)] = &[
             "Expired",
             "NotValidYet",
         ],
-        "the broker needs a new certificate, or one of the two clocks is wrong",
+        "the broker needs a new certificate, or the client's or broker's clock is wrong",
     ),
     (
         &["the broker takes "],
-        "--sasl-mechanism names one that it takes",
+        "select a supported mechanism with --sasl-mechanism",
     ),
     (
         &["fatal alert"],
-        "the broker refuses this client's certificate, and its log says why",
+        "the broker rejected the client certificate; see its log for the reason",
     ),
     (
         &["certificate"],
-        "that is the broker's certificate; --tls-authorities FILE names who signs it",
+        "this concerns the broker's certificate; specify its CA with --tls-authorities FILE",
     ),
     (
         &[""],
-        "the broker refuses the login: are name and password right? --sasl-user and \
-         --sasl-password-file give them, or the profile; `tidelog user password NAME` sets a new \
-         one",
+        "the broker rejected the credentials: check the user name and password in --sasl-user \
+         and --sasl-password-file, or in the profile; `tidelog user password NAME` sets a new \
+         password",
     ),
 ];
 
-/// What to change, if that is what the error is about.
+/// The hint for a TLS or authentication error, if there is one.
 pub fn remedy(error: &Error) -> Option<&'static str> {
     let (said, remedies) = match error {
         Error::NoBroker { last, .. } => (last, OF_CONNECTIONS),
@@ -117,13 +118,16 @@ mod tests {
         for (said, expected) in [
             (
                 "one that speaks TLS, which this client is not set to",
-                "--tls encrypts",
+                "--tls to enable TLS",
             ),
             (
                 "received fatal alert: CertificateRequired",
                 "--tls-certificate FILE",
             ),
-            ("received fatal alert: AccessDenied", "its log says why"),
+            (
+                "received fatal alert: AccessDenied",
+                "see its log for the reason",
+            ),
             ("the broker closed it", "--sasl-user NAME"),
             (
                 "the connection was closed when TLS began; does it speak TLS?",
@@ -156,13 +160,13 @@ mod tests {
             ),
             (
                 "{\"status\":\"invalid_token\"}",
-                "does not take the bearer token",
+                "rejected the bearer token",
             ),
             (
                 "client \"app\" is refused: invalid_client (no certificate)",
                 "the identity provider",
             ),
-            ("Authentication failed", "are name and password right?"),
+            ("Authentication failed", "check the user name and password"),
         ] {
             let error = Error::Authentication {
                 address: "a:1".into(),

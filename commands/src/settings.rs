@@ -1,4 +1,4 @@
-//! Settings of brokers and groups, shown and changed at run time.
+//! Shows and changes the dynamic settings of brokers and groups.
 
 use crate::output::{Table, name_value};
 use anyhow::{Result, bail};
@@ -12,13 +12,13 @@ use tidelog_client::{Admin, ConfigChange, ConfigResource, ConfigSource};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Assignment {
     name: String,
-    /// As brokers take it: a time or size is a plain number.
+    /// The value as sent to brokers, with durations and sizes as plain numbers.
     value: String,
-    /// What was typed, where that is something else.
+    /// The original text, if it was converted.
     typed: Option<String>,
 }
 
-/// Reads one from the command line.
+/// Parses a `NAME=VALUE` argument.
 pub fn assignment(text: &str) -> Result<Assignment, String> {
     let (name, typed) = name_value(text)?;
     let number = plain_number(&name, &typed).map_err(|error| error.to_string())?;
@@ -40,13 +40,13 @@ impl Assignment {
     }
 }
 
-/// The number that the setting `name` gets; the last one counts, as it does to brokers.
+/// The numeric value assigned to `name`. As on brokers, the last assignment wins.
 pub fn number(set: &[Assignment], name: &str) -> Option<i64> {
     let last = set.iter().rev().find(|one| one.name == name)?;
     last.value.trim().parse().ok()
 }
 
-/// Says on standard error which numbers stand for the times and sizes that were typed.
+/// Prints to standard error the plain number that each duration or size was converted to.
 pub fn tell_numbers(set: &[Assignment]) {
     for Assignment { name, value, typed } in set {
         if let Some(typed) = typed {
@@ -55,32 +55,32 @@ pub fn tell_numbers(set: &[Assignment]) {
     }
 }
 
-/// What is to be changed.
+/// Options that change settings.
 #[derive(Debug, Args)]
 pub struct Changes {
-    /// Set NAME to VALUE; may be given several times. Times and sizes may have units: 7d, 1h30m,
-    /// 10MB, 1GiB
+    /// Set NAME to VALUE. Can be repeated. Durations and sizes may have units: 7d, 1h30m, 10MB,
+    /// 1GiB
     #[arg(long, value_name = "NAME=VALUE", value_parser = assignment)]
     set: Vec<Assignment>,
-    /// Back to what holds without it; may be given several times
+    /// Reset a setting to its default. Can be repeated
     #[arg(long, value_name = "NAME")]
     delete: Vec<String>,
-    /// Only check whether it could be done
+    /// Only validate the changes
     #[arg(long)]
     dry_run: bool,
 }
 
 impl Changes {
-    /// Makes them; what was done, for a sentence such as "altered broker 1".
+    /// Applies the changes and returns the verb for a message such as "altered broker 1".
     ///
     /// # Errors
-    /// When there are none, or the broker refuses one: then none is made.
+    /// Fails if there are no changes, or if the broker rejects one, in which case none is applied.
     pub async fn make(self, admin: &Admin, of: &ConfigResource) -> Result<&'static str> {
         let set = self.set.iter().map(Assignment::change);
         let delete = self.delete.into_iter().map(ConfigChange::Delete);
         let changes: Vec<_> = set.chain(delete).collect();
         if changes.is_empty() {
-            bail!("nothing to change; give --set or --delete");
+            bail!("nothing to change; specify --set or --delete");
         }
         admin.alter_configs(of, &changes, self.dry_run).await?;
         tell_numbers(&self.set);
@@ -92,17 +92,17 @@ impl Changes {
     }
 }
 
-/// Prints settings: with `all`, also those at their default.
+/// Prints settings; with `all`, also those that have their default value.
 ///
 /// # Errors
-/// When they cannot be read.
+/// Fails if the settings cannot be read.
 pub async fn show(admin: &Admin, of: &ConfigResource, all: bool, json: bool) -> Result<()> {
     let entries = admin.describe_configs(of).await?;
     let shown = entries
         .iter()
         .filter(|e| all || e.source != ConfigSource::Default);
     let mut out = std::io::stdout().lock();
-    let mut table = Table::new(["SETTING", "VALUE", "FROM"]);
+    let mut table = Table::new(["SETTING", "VALUE", "SOURCE"]);
     for entry in shown {
         if json {
             let line = json!({
@@ -123,10 +123,10 @@ pub async fn show(admin: &Admin, of: &ConfigResource, all: bool, json: bool) -> 
     Ok(())
 }
 
-/// Prints what was done to something: a sentence, or an object.
+/// Prints the action taken on a resource, as a sentence or a JSON object.
 ///
 /// # Errors
-/// When nothing can be printed.
+/// Fails if standard output cannot be written.
 pub fn done(json: bool, kind: &str, name: impl Into<Value>, action: &str) -> Result<()> {
     let name = name.into();
     let mut out = std::io::stdout().lock();

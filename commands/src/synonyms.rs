@@ -1,9 +1,9 @@
-//! Words that other tools have for our commands: who is used to them is understood. Help does not
-//! show them, so that each command has one name there.
+//! Command aliases familiar from other tools. They are hidden from help, so that each command has
+//! one name there.
 
 use clap::Command;
 
-/// Our word, and those of `kcat`, `rpk`, `nats` and of shells.
+/// Each command name with its equivalents in `kcat`, `rpk`, `nats` and shells.
 const SYNONYMS: [(&str, &[&str]); 11] = [
     ("produce", &["pub"]),
     ("consume", &["sub"]),
@@ -18,8 +18,7 @@ const SYNONYMS: [(&str, &[&str]); 11] = [
     ("delete-records", &["trim-prefix", "purge"]),
 ];
 
-/// The command, with these words for the commands right within it, unless one of them has that name
-/// itself.
+/// Adds aliases to the direct subcommands, except aliases that are already the name of a sibling.
 pub fn accept(command: Command) -> Command {
     let names: Vec<String> = command
         .get_subcommands()
@@ -64,7 +63,7 @@ mod tests {
         assert_eq!(
             chosen("user info").as_deref(),
             Some("info"),
-            "one of our own"
+            "a real command takes precedence over an alias"
         );
         assert_eq!(chosen("topic seek"), None);
     }

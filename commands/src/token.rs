@@ -33,20 +33,20 @@ enum Command {
         after_help = "Example:\n  tidelog token create --renewer scheduler --max-lifetime 3d"
     )]
     Create {
-        /// The user whose permissions the token has; by default the one who creates it
+        /// User whose permissions the token has; defaults to the creator
         #[arg(long, value_name = "USER")]
         owner: Option<String>,
-        /// A user who may renew the token besides its owner; may be given several times
+        /// User who may renew the token in addition to its owner. Can be repeated
         #[arg(long, value_name = "USER")]
         renewer: Vec<String>,
-        /// The time after which the token cannot be renewed; by default the cluster's maximum
+        /// Time after which the token cannot be renewed; defaults to the cluster's maximum
         #[arg(long, value_name = "TIME", value_parser = some_seconds)]
         max_lifetime: Option<u64>,
     },
     /// List delegation tokens, without their secrets
     #[command(after_help = "Example:\n  tidelog token list --owner ann")]
     List {
-        /// Only this user's tokens; may be given several times
+        /// Only this user's tokens. Can be repeated
         #[arg(long, value_name = "USER")]
         owner: Vec<String>,
     },
@@ -56,7 +56,7 @@ enum Command {
         /// The token's ID
         #[arg(allow_hyphen_values = true)]
         id: String,
-        /// The time from now until it expires; at most and by default
+        /// Time from now until the token expires; defaults to, and is capped at,
         /// delegation.token.expiry.time.ms
         #[arg(long, value_name = "TIME", value_parser = some_seconds)]
         period: Option<u64>,
@@ -67,7 +67,7 @@ enum Command {
         /// The token's ID
         #[arg(allow_hyphen_values = true)]
         id: String,
-        /// The time from now until it expires; by default it expires at once
+        /// Time from now until the token expires; by default it expires immediately
         #[arg(long, value_name = "TIME", value_parser = some_seconds)]
         after: Option<u64>,
     },
@@ -75,7 +75,7 @@ enum Command {
 
 impl Token {
     /// # Errors
-    /// When the cluster rejects the request, or has no such token.
+    /// Fails if the cluster rejects the request or has no such token.
     pub fn run(self) -> Result<()> {
         let duration = |seconds: Option<u64>| seconds.map(Duration::from_secs);
         self.target
@@ -149,11 +149,14 @@ async fn list(admin: &Admin, owners: &[String], json: bool) -> Result<()> {
     Ok(table.print(&mut out)?)
 }
 
-/// Kafka's protocol names a token by its secret, which owners and renewers may look up.
+/// The Kafka protocol identifies a token by its HMAC, which owners and renewers can look up.
 async fn find(admin: &Admin, id: &str) -> Result<DelegationToken> {
     let mut tokens = admin.describe_delegation_tokens(None).await?.into_iter();
     tokens.find(|token| token.id == id).with_context(|| {
-        format!("there is no delegation token {id:?} that you may see; try `tidelog token list`")
+        format!(
+            "delegation token {id:?} does not exist or is not visible to you; try `tidelog \
+             token list`"
+        )
     })
 }
 

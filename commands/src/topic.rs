@@ -45,27 +45,28 @@ enum Command {
     /// Show topics with their partitions and settings
     #[command(after_help = "Example:\n  tidelog topic describe orders --all-configs")]
     Describe(describe::Describe),
-    /// Change a topic's settings, or give it more partitions
+    /// Change a topic's settings or add partitions
     #[command(
         after_help = "Example: tidelog topic alter orders --config retention.ms=12h \
                             --delete-config cleanup.policy"
     )]
     Alter(Alter),
-    /// Delete the records before a place, or all of them
+    /// Delete the records before a position, or all records
     #[command(
         name = "delete-records",
         after_help = "Examples:\n  tidelog topic delete-records orders --partition 0 --before 1000\n  \
                       tidelog topic delete-records orders --before 7d"
     )]
     DeleteRecords(delete_records::DeleteRecords),
-    /// Move partitions to other brokers, change how many replicas they have, or cancel moves
+    /// Reassign partitions to other brokers, change their replication factor, or cancel
+    /// reassignments
     #[command(
         after_help = "Examples:\n  tidelog topic move orders:0 --to 4,2,3 --wait 600\n  \
                       tidelog topic move orders payments --to 1,2,3,4,5 --replicas 3\n  \
                       tidelog topic move orders --cancel"
     )]
     Move(moves::Move),
-    /// Let the preferred replicas lead again, or any that lives
+    /// Elect the preferred replicas as leaders, or any live replica
     #[command(after_help = "Examples:\n  tidelog topic elect\n  tidelog topic elect orders:0,2")]
     Elect(elect::Elect),
     /// Delete topics with all their records
@@ -76,14 +77,14 @@ enum Command {
 #[derive(Debug, Args)]
 struct Alter {
     name: String,
-    /// How many partitions it shall have in all
+    /// New total number of partitions
     #[arg(long, short, required_unless_present_any = ["config", "delete_config"], value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
-    /// Set a setting; may be given several times. Times and sizes may have units: 7d, 1h30m, 10MB,
+    /// Set a topic setting. Can be repeated. Durations and sizes may have units: 7d, 1h30m, 10MB,
     /// 1GiB
     #[arg(long, short, value_name = "NAME=VALUE", value_parser = assignment)]
     config: Vec<Assignment>,
-    /// Give a setting its default value again; may be given several times
+    /// Reset a setting to its default. Can be repeated
     #[arg(long, value_name = "NAME")]
     delete_config: Vec<String>,
 }
@@ -110,7 +111,7 @@ impl Topic {
     }
 }
 
-/// Prints what was done: a sentence, or an object.
+/// Prints the action taken, as a sentence or a JSON object.
 fn done(json: bool, name: &str, action: &str) -> Result<()> {
     let mut out = std::io::stdout().lock();
     if json {
@@ -149,8 +150,8 @@ impl Alter {
     }
 }
 
-/// Says on standard error when `min.insync.replicas` is set to more than there are. That is done
-/// already, so a topic that cannot be looked up is no failure.
+/// Warns on standard error if `min.insync.replicas` exceeds the replication factor. The change is
+/// already applied, so a failed lookup is ignored.
 async fn warn_of_replicas(admin: &Admin, name: &str, set: &[Assignment]) {
     let Some(wanted) = settings::number(set, "min.insync.replicas") else {
         return;
@@ -162,16 +163,16 @@ async fn warn_of_replicas(admin: &Admin, name: &str, set: &[Assignment]) {
     }
 }
 
-/// Brokers count a topic's replicas when more are wanted, and older ones refuse every record.
+/// Brokers cap `min.insync.replicas` at the replica count, but older ones reject every record.
 fn too_few_replicas(name: &str, replicas: usize, wanted: i64) -> Option<String> {
     if i64::try_from(replicas).is_ok_and(|replicas| wanted <= replicas) {
         return None;
     }
     let majority = replicas / 2 + 1;
     Some(format!(
-        "topic {name:?} has {replicas} replicas, and min.insync.replicas={wanted} wants more: records \
-         with acks=all are refused as soon as one is away; `tidelog topic alter {name} --config \
-         min.insync.replicas={majority}` changes that"
+        "topic {name:?} has {replicas} replicas, fewer than min.insync.replicas={wanted}: \
+         writes with acks=all are rejected as soon as one replica is unavailable; fix this with \
+         `tidelog topic alter {name} --config min.insync.replicas={majority}`"
     ))
 }
 

@@ -1,4 +1,4 @@
-//! `tidelog profile`: makes, shows and chooses profiles.
+//! `tidelog profile`: creates, shows and selects connection profiles.
 
 use super::login::{Pem, SaslProfile, Secret, Tls};
 use super::{LoginOptions, Profile, Profiles, edit, place};
@@ -20,7 +20,7 @@ use tidelog_client::ClientConfig;
                   tidelog profile use prod"
 )]
 pub struct Manage {
-    /// How to print
+    /// Output format
     #[arg(long, global = true, value_enum, default_value = "text", help_heading = SHARED)]
     output: Output,
     #[command(subcommand)]
@@ -29,42 +29,42 @@ pub struct Manage {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// List the clusters that have names
+    /// List profiles
     #[command(after_help = "Example:\n  tidelog profile list")]
     List,
-    /// Show how a cluster is reached; without a name, the default one. Passwords are not shown
+    /// Show a profile, or the default one if no name is given. Passwords are not shown
     #[command(after_help = "Example:\n  tidelog profile show prod")]
     Show {
-        /// The cluster's name in the file
+        /// Profile name
         name: Option<String>,
     },
-    /// Give a cluster a name
+    /// Add a profile
     #[command(
         after_help = "Examples:\n  tidelog profile add prod --bootstrap kafka-1:9092,kafka-2:9092\n  \
                       tidelog profile add prod --bootstrap kafka-1:9093 --tls-authorities ca.pem \
                       --sasl-mechanism SCRAM-SHA-512 --sasl-user ann --sasl-password-file ann.txt"
     )]
     Add(Box<Add>),
-    /// Choose the cluster for commands that name none
+    /// Set the default profile
     #[command(after_help = "Example:\n  tidelog profile use prod")]
     Use {
-        /// The cluster's name in the file
+        /// Profile name
         name: String,
     },
-    /// Forget a cluster's name; the cluster stays as it is
+    /// Remove a profile; the cluster itself is not affected
     #[command(after_help = "Example:\n  tidelog profile remove prod")]
     Remove {
-        /// The cluster's name in the file
+        /// Profile name
         name: String,
     },
 }
 
 #[derive(Debug, Args)]
 struct Add {
-    /// Letters, digits, - and _
+    /// Profile name: letters, digits, - and _
     #[arg(value_parser = name)]
     name: String,
-    /// Brokers to start from; those of --command-config if it has some
+    /// Bootstrap brokers; defaults to those in --command-config
     #[arg(long, short, value_name = "HOST:PORT,...", value_parser = addresses, required_unless_present = "command_config")]
     bootstrap: Option<String>,
     #[command(flatten)]
@@ -81,7 +81,7 @@ fn name(text: &str) -> Result<String, String> {
 
 impl Manage {
     /// # Errors
-    /// When the file of profiles cannot be read or written, or does not have what is asked for.
+    /// Fails if the profiles file cannot be read or written, or lacks the requested profile.
     pub fn run(self) -> Result<()> {
         let json = self.output == Output::Json;
         let file = File::open()?;
@@ -96,7 +96,7 @@ impl Manage {
                     json,
                     &name,
                     "use",
-                    &format!("commands that name no cluster use profile {name}"),
+                    &format!("the default profile is now {name}"),
                 )
             }
             Command::Remove { name } => {
@@ -123,7 +123,7 @@ fn done(json: bool, name: &str, action: &str, sentence: &str) -> Result<()> {
     Ok(())
 }
 
-/// The file of profiles as it is; empty when there is none yet.
+/// The current profiles file; empty if it does not exist yet.
 struct File {
     path: PathBuf,
     text: String,
@@ -132,7 +132,8 @@ struct File {
 
 impl File {
     fn open() -> Result<File> {
-        let path = place().context("no place for profiles: set HOME or TIDELOG_PROFILES")?;
+        let path =
+            place().context("cannot locate the profiles file: set HOME or TIDELOG_PROFILES")?;
         let text = match tidelog_text::read(&path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
             read => read.with_context(|| format!("read {}", path.display()))?,
@@ -180,7 +181,7 @@ impl File {
         }
         if self.profiles.profiles.is_empty() {
             let hint =
-                "no profiles yet; `tidelog profile add NAME --bootstrap HOST:PORT` makes one";
+                "no profiles yet; `tidelog profile add NAME --bootstrap HOST:PORT` creates one";
             writeln!(out, "{hint}")?;
             return Ok(());
         }
@@ -189,7 +190,8 @@ impl File {
 
     fn show(&self, name: Option<String>, json: bool) -> Result<()> {
         let name = name.or_else(|| self.profiles.default.clone());
-        let name = name.context("there is no default profile; `tidelog profile list` shows all")?;
+        let name =
+            name.context("there is no default profile; `tidelog profile list` shows all profiles")?;
         let profile = self.find(&name)?;
         let is_default = self.profiles.default.as_ref() == Some(&name);
         let fields = fields(&name, &profile, is_default);
@@ -209,7 +211,7 @@ impl File {
     fn add(&self, add: Add, json: bool) -> Result<()> {
         if self.profiles.profiles.contains_key(&add.name) {
             bail!(
-                "{} has a profile {:?} already; `tidelog profile remove {}` makes room",
+                "{} already has a profile {:?}; remove it first with `tidelog profile remove {}`",
                 self.path.display(),
                 add.name,
                 add.name
@@ -217,26 +219,26 @@ impl File {
         }
         let name = add.name.clone();
         let profile = add.profile()?;
-        // Files that cannot be used are told of here, and not by the first command.
+        // Report unusable files now rather than on first use of the profile.
         profile.secure(ClientConfig::new(
             profile.bootstrap.as_deref().unwrap_or_default(),
         ))?;
         self.save(edit::add(&self.text, &name, &profile))?;
         let hint = format!(
-            "added profile {name}; `--profile {name}` names it, `tidelog profile use {name}` makes it \
-             the default"
+            "added profile {name}; select it with `--profile {name}`, or make it the default \
+             with `tidelog profile use {name}`"
         );
         done(json, &name, "added", &hint)
     }
 
-    /// Replaces the file as a whole, so that no moment leaves half of it.
+    /// Replaces the file atomically.
     ///
     /// # Errors
-    /// When it could not be edited, or cannot be written.
+    /// Fails if the edit failed or the file cannot be written.
     fn save(&self, edited: Result<String>) -> Result<()> {
         let text = edited.with_context(|| self.path.display().to_string())?;
         let shown = || format!("write {}", self.path.display());
-        // Where the file is a link, what it points to is replaced.
+        // If the file is a symbolic link, replace its target.
         let path = fs::canonicalize(&self.path).unwrap_or_else(|_| self.path.clone());
         let folder = path.parent().unwrap_or(Path::new("."));
         fs::create_dir_all(folder).with_context(shown)?;
@@ -244,7 +246,7 @@ impl File {
         beside.push(format!(".{}", std::process::id()));
         let beside = PathBuf::from(beside);
         let replace = || -> std::io::Result<()> {
-            // It may hold passwords.
+            // The file may contain passwords.
             let mut options = OpenOptions::new();
             let mut new = options
                 .write(true)
@@ -260,7 +262,7 @@ impl File {
         };
         let replaced = replace();
         if replaced.is_err() {
-            // What is left of it, if anything is.
+            // Remove the temporary file, if it was created.
             let _ = fs::remove_file(&beside);
         }
         replaced.with_context(shown)
@@ -268,13 +270,13 @@ impl File {
 }
 
 impl Add {
-    /// Files are named in full, so that the profile holds in every folder.
+    /// Builds the profile with absolute paths, so that it works from any directory.
     fn profile(self) -> Result<Profile> {
         let foreign = self.login.foreign()?.unwrap_or_default();
         let profile = self.login.over(foreign)?;
         let bootstrap = self.bootstrap.or_else(|| profile.bootstrap.clone());
         let bootstrap =
-            bootstrap.context("where is the cluster? Give --bootstrap HOST:PORT,...")?;
+            bootstrap.context("no bootstrap brokers; specify --bootstrap HOST:PORT,...")?;
         Ok(Profile {
             bootstrap: Some(bootstrap),
             ..profile
@@ -282,7 +284,7 @@ impl Add {
     }
 }
 
-/// What a profile says, in an order for people, without secrets.
+/// A profile's fields in display order, with secrets redacted.
 fn fields(name: &str, profile: &Profile, is_default: bool) -> Vec<(&'static str, Value)> {
     let (tls, sasl) = (profile.tls.as_ref(), profile.sasl.as_ref());
     let pem = |of: fn(&Tls) -> &Option<Pem>| {

@@ -1,4 +1,4 @@
-//! TLS and logins from the command line: in place of what a profile says, or beside it.
+//! Command-line options for TLS and SASL, which override or extend a profile.
 
 use super::login::{Mechanism, Pem, SaslProfile, Tls, full};
 use super::{Profile, foreign};
@@ -7,52 +7,53 @@ use anyhow::Result;
 use clap::Args;
 use std::path::{Path, PathBuf};
 
-/// Options that many commands share; help shows them with `profile add` alone, as they are many.
+/// Options shared by many commands. There are so many that only the help of `profile add` shows
+/// them.
 #[derive(Debug, Clone, Default, Args)]
 pub struct LoginOptions {
-    /// Settings of another client: Java's client.properties, or librdkafka's or kcat's .conf
+    /// Read connection settings from a Java client.properties or a librdkafka or kcat .conf file
     #[arg(long, global = true, value_name = "FILE", help_heading = LOGINS)]
     command_config: Option<PathBuf>,
-    /// Encrypt connections, and trust brokers that the system trusts
+    /// Use TLS and verify brokers against the system's trust store
     #[arg(long, global = true, help_heading = LOGINS)]
     tls: bool,
-    /// Encrypt connections; the authorities that may sign the brokers' certificates, in PEM
+    /// Use TLS and verify brokers against the CA certificates in this PEM file
     #[arg(long, global = true, value_name = "FILE", help_heading = LOGINS)]
     tls_authorities: Option<PathBuf>,
-    /// A certificate to show to brokers that ask for one, in PEM
+    /// Client certificate in PEM format, for mutual TLS
     #[arg(long, global = true, value_name = "FILE", help_heading = LOGINS)]
     tls_certificate: Option<PathBuf>,
-    /// The certificate's key, in PEM, if it is not in the same file
+    /// Private key of the client certificate in PEM format, if it is in a separate file
     #[arg(long, global = true, value_name = "FILE", help_heading = LOGINS)]
     tls_key: Option<PathBuf>,
-    /// Take a broker's certificate whatever host it is for
+    /// Skip host name verification of broker certificates
     #[arg(long, global = true, help_heading = LOGINS)]
     tls_any_host: bool,
-    /// How to log in; without it by SCRAM-SHA-512, with a token by OAUTHBEARER
+    /// SASL mechanism; defaults to SCRAM-SHA-512, or to OAUTHBEARER with a token
     #[arg(long, global = true, value_enum, ignore_case = true, help_heading = LOGINS)]
     sasl_mechanism: Option<Mechanism>,
-    /// Who logs in
+    /// SASL user name
     #[arg(long, global = true, value_name = "NAME", help_heading = LOGINS)]
     sasl_user: Option<String>,
-    /// A file whose first line is the password
+    /// File whose first line is the password
     #[arg(long, global = true, value_name = "FILE", help_heading = LOGINS)]
     sasl_password_file: Option<PathBuf>,
-    /// A file with a bearer token
+    /// File that contains a bearer token
     #[arg(long, global = true, value_name = "FILE", help_heading = LOGINS)]
     sasl_token_file: Option<PathBuf>,
-    /// A command that prints a bearer token
+    /// Command that prints a bearer token
     #[arg(long, global = true, value_name = "COMMAND", help_heading = LOGINS)]
     sasl_token_command: Option<String>,
-    /// Where an identity provider gives out bearer tokens
+    /// OAuth token endpoint of the identity provider
     #[arg(long, global = true, value_name = "URL", help_heading = LOGINS)]
     sasl_token_url: Option<String>,
-    /// The client's id at the identity provider
+    /// OAuth client id
     #[arg(long, global = true, value_name = "ID", help_heading = LOGINS)]
     sasl_client: Option<String>,
-    /// A file whose first line is the client's secret at the identity provider
+    /// File whose first line is the OAuth client secret
     #[arg(long, global = true, value_name = "FILE", help_heading = LOGINS)]
     sasl_secret_file: Option<PathBuf>,
-    /// What the token is to be good for
+    /// OAuth scope to request
     #[arg(long, global = true, value_name = "SCOPE", help_heading = LOGINS)]
     sasl_scope: Option<String>,
 }
@@ -61,7 +62,7 @@ fn pem(path: &Path) -> Result<Pem> {
     Ok(Pem::new(full(path)?.to_string_lossy()))
 }
 
-/// Sets `field` if there is an option for it.
+/// Sets `field` if the option was given.
 fn set<F, T>(
     field: &mut Option<F>,
     option: &Option<T>,
@@ -74,19 +75,19 @@ fn set<F, T>(
 }
 
 impl LoginOptions {
-    /// Another client's file, if one is named.
+    /// Imports the file given by `--command-config`, if any.
     ///
     /// # Errors
-    /// When it cannot be read, or asks for what this client does not do.
+    /// Fails if the file cannot be read or requires a feature that this client lacks.
     pub fn foreign(&self) -> Result<Option<Profile>> {
         let file = self.command_config.as_deref();
         file.map(foreign::read).transpose()
     }
 
-    /// The profile with what the options say in place of what it says.
+    /// Overrides the profile's settings with these options.
     ///
     /// # Errors
-    /// When options do not go together.
+    /// Fails if the options conflict.
     pub fn over(&self, mut profile: Profile) -> Result<Profile> {
         if self.encrypts() {
             let tls = profile.tls.get_or_insert_default();
@@ -95,7 +96,8 @@ impl LoginOptions {
         if self.logs_in() {
             let mechanism = self.mechanism(profile.sasl.as_ref());
             let own = profile.sasl.take();
-            // Another way to log in has nothing in common with the profile's.
+            // Token and password authentication share no settings, so switching discards the
+            // profile's.
             let own = own.filter(|own| {
                 (own.mechanism == Mechanism::Bearer) == (mechanism == Mechanism::Bearer)
             });
@@ -176,7 +178,7 @@ impl LoginOptions {
         set(&mut sasl.scope, &self.sasl_scope, word)
     }
 
-    /// Takes the value of one of its options from a command line that is being typed.
+    /// Sets an option from a partial command line, for completion.
     pub fn set(&mut self, option: &str, value: &str) {
         let (word, file) = (|| Some(value.to_owned()), || Some(PathBuf::from(value)));
         match option {
@@ -199,7 +201,7 @@ impl LoginOptions {
         }
     }
 
-    /// The same of an option without a value.
+    /// Sets a flag from a partial command line, for completion.
     pub fn set_flag(&mut self, option: &str) {
         match option {
             "tls" => self.tls = true,

@@ -1,4 +1,4 @@
-//! `tidelog queue describe`: one queue by partition, and which record holds each of them up.
+//! `tidelog queue describe`: one queue by partition, and the record that blocks each partition.
 
 use super::status::{self, or_dash, span};
 use crate::color::plain;
@@ -11,10 +11,11 @@ use std::io::Write;
 use tidelog_client::{Admin, GroupDescription, QueueRecords, ShareGroupProgress, TopicPartition};
 use tidelog_groups::queue::Known;
 
-/// Shows the queue; `all` also each record that was handed out, as far as the brokers tell.
+/// Prints the queue and, with `all`, every delivered record that the brokers report.
 ///
 /// # Errors
-/// When there is no such queue. When only some partitions cannot be asked, the others are shown.
+/// Fails if the queue does not exist. If only some partitions cannot be queried, the others are
+/// printed first.
 pub async fn describe(admin: &Admin, group: &str, all: bool, json: bool) -> Result<()> {
     let known = status::find(admin, group).await?;
     let mut out = std::io::stdout().lock();
@@ -27,7 +28,7 @@ pub async fn describe(admin: &Admin, group: &str, all: bool, json: bool) -> Resu
     }
     if !known.silent.is_empty() {
         let silent: Vec<String> = known.silent.iter().map(ToString::to_string).collect();
-        bail!("not all is shown: {}", silent.join("; "));
+        bail!("the output is incomplete: {}", silent.join("; "));
     }
     Ok(())
 }
@@ -43,25 +44,25 @@ fn print_summary(known: &Known, out: &mut impl Write) -> Result<()> {
     };
     let sum = |of: fn(&tidelog_client::QueueStatus) -> u64| known.sum(of).unwrap_or(0);
     writeln!(out, "in flight     {in_flight}")?;
-    writeln!(out, "given back    {}", sum(|queue| queue.tried.into()))?;
+    writeln!(out, "released      {}", sum(|queue| queue.tried.into()))?;
     writeln!(out, "acknowledged  {}", sum(|queue| queue.acknowledged))?;
     writeln!(out, "rejected      {}", sum(|queue| queue.rejected))?;
-    writeln!(out, "tried in vain {}", sum(|queue| queue.exhausted))?;
+    writeln!(out, "exhausted     {}", sum(|queue| queue.exhausted))?;
     writeln!(out, "dead letters  {}", sum(|queue| queue.dead_letters))?;
     let dead = sum(|queue| queue.dead.into());
     if dead > 0 {
-        writeln!(out, "to be written {dead} dead letters")?;
+        writeln!(out, "pending       {dead} dead letters")?;
     }
     let lost = sum(|queue| queue.lost);
     if lost > 0 {
-        writeln!(out, "lost          {lost}, as the log did not keep them")?;
+        writeln!(out, "lost          {lost} (no longer in the log)")?;
     }
     let troubles: BTreeSet<&str> = known
         .queues()
         .filter_map(|q| q.trouble.as_deref())
         .collect();
     for trouble in troubles {
-        writeln!(out, "trouble       {}", plain(trouble))?;
+        writeln!(out, "error         {}", plain(trouble))?;
     }
     Ok(())
 }
@@ -73,7 +74,7 @@ fn print_partitions(known: &Known, out: &mut impl Write) -> Result<()> {
         "START",
         "DEPTH",
         "IN FLIGHT",
-        "GIVEN BACK",
+        "RELEASED",
         "OLDEST",
     ];
     let mut table = Table::new(header);
@@ -94,13 +95,13 @@ fn print_partitions(known: &Known, out: &mut impl Write) -> Result<()> {
     Ok(table.print(out)?)
 }
 
-/// Nothing when nothing was handed out.
+/// Prints nothing if no record has been delivered.
 fn print_records(known: &Known, all: bool, now_ms: i64, out: &mut impl Write) -> Result<()> {
     let mut table = Table::new([
-        if all { "RECORDS" } else { "HELD UP BY" },
+        if all { "RECORDS" } else { "BLOCKED BY" },
         "OFFSET",
-        "TRIES",
-        "WITH",
+        "DELIVERIES",
+        "MEMBER",
         "UNTIL",
     ]);
     let mut any = false;
@@ -123,8 +124,8 @@ fn print_records(known: &Known, all: bool, now_ms: i64, out: &mut impl Write) ->
     Ok(())
 }
 
-/// Those that were handed out: all that are known, or the ones at the start, which nothing behind
-/// them can move.
+/// The delivered records to show: all known ones, or only those at the start offset, which keep it
+/// from advancing.
 fn shown(progress: &ShareGroupProgress, all: bool) -> impl Iterator<Item = &QueueRecords> {
     let records = progress.queue.iter().flat_map(|queue| &queue.records);
     let start = progress.start;
@@ -140,10 +141,10 @@ fn offsets(records: &QueueRecords, all: bool) -> String {
     }
 }
 
-/// Who has them, as a person knows it.
+/// Describes the member that has acquired the records.
 fn holder(records: &QueueRecords, group: &GroupDescription) -> String {
     let Some(id) = &records.member_id else {
-        return "nobody".to_owned();
+        return "none".to_owned();
     };
     let member = group.members.iter().find(|member| member.member_id == *id);
     match member {

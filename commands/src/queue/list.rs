@@ -13,7 +13,7 @@ use tidelog_groups::queue::known;
 use tidelog_groups::{SHARE, listing};
 
 /// # Errors
-/// When a queue cannot be asked; the others are shown nevertheless.
+/// Fails if a queue cannot be queried; the other queues are still printed.
 pub async fn list(admin: &Admin, json: bool) -> Result<()> {
     let (groups, gap) = listing::groups(admin).await?;
     let queues = groups.into_iter().filter(|group| group.kind == SHARE);

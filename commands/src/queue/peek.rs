@@ -1,4 +1,4 @@
-//! `tidelog queue peek`: the records that are handed out next.
+//! `tidelog queue peek`: the records that will be delivered next.
 
 use super::records::{Printer, Printing};
 use super::status;
@@ -12,7 +12,7 @@ use tidelog_groups::reader::Reader;
 #[derive(Debug, Args)]
 pub struct Peek {
     group: String,
-    /// Print at most this many
+    /// Maximum number of records to print
     #[arg(long, short = 'n', value_name = "N", default_value_t = 10)]
     max_records: usize,
     #[command(flatten)]
@@ -20,14 +20,14 @@ pub struct Peek {
 }
 
 impl Peek {
-    /// Prints them partition by partition, as they wait side by side.
+    /// Prints the records partition by partition, since a queue has no order across partitions.
     pub async fn run(self, admin: &Admin, client: ClientConfig, json: bool) -> Result<()> {
         let known = status::find(admin, &self.group).await?;
         let mut begun = known.partitions.values().filter(|one| one.start.is_some());
         if begun.any(|one| one.queue.is_none()) {
             eprintln!(
-                "tidelog: these brokers do not say which records are with members; some of these \
-                 may be, or are done with"
+                "tidelog: these brokers do not report which records are in flight; some of \
+                 these may be in flight or already acknowledged"
             );
         }
         let mut reader = Reader::new(&client.into()).await?;

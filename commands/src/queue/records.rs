@@ -1,4 +1,4 @@
-//! Records of a queue, printed as `tidelog consume` prints them.
+//! Prints the records of a queue in the formats of `tidelog consume`.
 
 use crate::consume::format::{Format, Style, format};
 use anyhow::Result;
@@ -8,8 +8,8 @@ use tidelog_client::ConsumerRecord;
 
 #[derive(Debug, Args)]
 pub struct Printing {
-    /// How to print a record, as `tidelog consume --format` has it: %k key, %v value, %o offset,
-    /// %p partition, %t topic, %d time, %h headers
+    /// Record format, as for `tidelog consume --format`: %k key, %v value, %o offset, %p partition,
+    /// %t topic, %d time, %h headers
     #[arg(long, default_value = "%v\\n", value_parser = format)]
     format: Format,
     /// Print time, partition, offset, key and headers before each value
@@ -17,7 +17,7 @@ pub struct Printing {
     long: bool,
 }
 
-/// Prints records, and each of them at once: what is printed may be dealt with.
+/// Prints records and flushes after each, because a printed record may be acknowledged.
 pub struct Printer {
     format: Format,
     style: Style<'static>,

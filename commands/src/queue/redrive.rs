@@ -1,4 +1,5 @@
-//! `tidelog queue redrive`: brings dead letters back. [`choice`] says which, [`report`] tells how many.
+//! `tidelog queue redrive`: redrives dead letters. [`choice`] selects them and [`report`] prints
+//! the counts.
 
 mod choice;
 mod report;
@@ -15,15 +16,15 @@ use tidelog_groups::queue::{LETTERS, letters_topic};
 
 #[derive(Debug, Args)]
 pub struct Redrive {
-    /// The queue whose dead letters come back; without it those of --letters of all queues
+    /// Queue whose dead letters to redrive; if omitted, those of all queues in the --letters topic
     #[arg(required_unless_present = "letters")]
     group: Option<String>,
-    /// The topic that has the letters, if it is not the one that the queue is set to
+    /// Dead-letter topic, if different from the one configured for the queue
     #[arg(long, value_name = "TOPIC")]
     letters: Option<String>,
     #[command(flatten)]
     choice: Choice,
-    /// Bring them back, not only show how many there are
+    /// Redrive the dead letters instead of only counting them
     #[arg(long)]
     execute: bool,
     /// Also redrive dead letters that could harm other records, such as copies into a compacted
@@ -74,8 +75,8 @@ impl Redrive {
         match letters_topic(admin, group).await? {
             Some(topic) => Ok(topic),
             None => bail!(
-                "queue {group:?} keeps no dead letters; `tidelog group alter {group} --set \
-                 {LETTERS}=TOPIC` has it keep them, and --letters names a topic that has some"
+                "queue {group:?} has no dead-letter topic; set one with `tidelog group alter \
+                 {group} --set {LETTERS}=TOPIC`, or name an existing one with --letters"
             ),
         }
     }
@@ -84,7 +85,7 @@ impl Redrive {
 fn explain(error: Error) -> anyhow::Error {
     match error {
         Error::Cluster(error) => error.into(),
-        Error::Scattered => anyhow!("{error}; choose all of a stretch with --since and --until"),
+        Error::Scattered => anyhow!("{error}; select a contiguous range with --since and --until"),
         Error::NoRoom(_) => error.into(),
     }
 }

@@ -1,4 +1,4 @@
-//! Finding queues, and how what is known of them is told.
+//! Looks up queues and formats their statistics.
 
 use anyhow::{Result, bail};
 use tidelog_client::Admin;
@@ -6,23 +6,23 @@ use tidelog_groups::queue::Known;
 use tidelog_groups::{DEAD, SHARE};
 
 /// # Errors
-/// When there is no such queue, or nobody can be asked.
+/// Fails if the queue does not exist or no broker can be reached.
 pub async fn find(admin: &Admin, group: &str) -> Result<Known> {
     let description = admin.describe_group(group).await?;
     if description.state == DEAD {
-        bail!("queue {group:?} does not exist; `tidelog queue list` shows those that do");
+        bail!("queue {group:?} does not exist; `tidelog queue list` shows the existing queues");
     }
     if description.kind != SHARE {
         let kind = description.kind;
         bail!(
-            "{group:?} is a group of type {kind} and no queue; `tidelog group describe {group}` \
-             shows it"
+            "{group:?} is a group of type {kind}, not a queue; use `tidelog group describe \
+             {group}`"
         );
     }
     Ok(Known::of(admin, description).await?)
 }
 
-/// A span of time in its two largest units: `3d4h`, `2m5s`, `0s`.
+/// Formats a duration with its two largest units: `3d4h`, `2m5s`, `0s`.
 pub fn span(ms: i64) -> String {
     let seconds = ms.max(0) / 1_000;
     let units = [(86_400, "d"), (3_600, "h"), (60, "m"), (1, "s")];
@@ -39,7 +39,7 @@ pub fn span(ms: i64) -> String {
     text
 }
 
-/// For a cell of a table.
+/// Formats an optional value for a table cell.
 pub fn or_dash<T: ToString>(value: Option<T>) -> String {
     value.map_or("-".to_owned(), |value| value.to_string())
 }

@@ -1,4 +1,4 @@
-//! `tidelog queue take`: takes records as a member of the share group does.
+//! `tidelog queue take`: consumes records as a member of the share group.
 
 use super::records::{Printer, Printing};
 use super::status;
@@ -13,30 +13,32 @@ use tidelog_client::{
 };
 use tokio::time::timeout;
 
-/// A member learns what to read with one of its first heartbeats, five seconds apart.
+/// A member receives its assignment with one of its first heartbeats, which are five seconds apart.
 const FIRST_AFTER: Duration = Duration::from_secs(12);
-/// When nothing more has come for so long, the queue is asked whether anything waits.
+/// After this long without a record, check whether the queue has any left.
 const NEXT_AFTER: Duration = Duration::from_secs(2);
-/// Acknowledgements under way.
+/// Maximum number of acknowledgements in flight.
 const UNHEARD_MAX: usize = 500;
-/// So many are fetched one by one, as each that is fetched in vain has lost a try.
+/// Up to this many records are fetched one at a time, because every surplus record would use up a
+/// delivery attempt.
 const SINGLY_MAX: u64 = 1_000;
 
 #[derive(Debug, Args)]
 pub struct Take {
     group: String,
-    /// Take at most this many
+    /// Maximum number of records to take
     #[arg(long, short = 'n', value_name = "N", default_value_t = 1)]
     #[arg(value_parser = clap::value_parser!(u64).range(1..))]
     max_records: u64,
-    /// Give them back at the end, to be handed out again; that counts as a try of each
+    /// Release the records at the end so that they are redelivered; this counts as a delivery
+    /// attempt
     #[arg(long, conflicts_with = "reject")]
     give_back: bool,
-    /// Give them up, so that nobody gets them any more; they become dead letters if the queue keeps
-    /// those
+    /// Reject the records so that they are never redelivered; they become dead letters if the queue
+    /// has a dead-letter topic
     #[arg(long)]
     reject: bool,
-    /// Read these topics; needed only for a queue that is new. May be given several times
+    /// Topic to read; needed only for a new queue. Can be repeated
     #[arg(long)]
     topic: Vec<String>,
     #[command(flatten)]
@@ -55,7 +57,8 @@ impl Take {
             .with_records_max(at_once)
             .with_strict(true);
         let consumer = ShareConsumer::new(client, config, topics).await?;
-        // Given back before the end they would come again, and lose another try.
+        // Hold the records until the end; released earlier, they would be fetched again and use up
+        // another delivery attempt.
         let mut kept: Vec<Job> = Vec::new();
         let printer = Printer::new(&self.printing, json);
         let taken = self.take((&consumer, admin), printer, &mut kept).await;
@@ -66,15 +69,18 @@ impl Take {
         Ok(())
     }
 
-    /// Says why nothing came.
+    /// Explains why no record was received.
     async fn explain(&self, admin: &Admin) {
-        // When nobody can be asked any more, that it did not come is all there is to say.
+        // If the cluster is unreachable, report only that nothing was received.
         let known = status::find(admin, &self.group).await;
         let kept = known.map_or_else(|_| String::new(), |known| kept_back(known.queues()));
-        eprintln!("tidelog: nothing came of queue {:?}{kept}", self.group);
+        eprintln!(
+            "tidelog: no records received from queue {:?}{kept}",
+            self.group
+        );
     }
 
-    /// What the queue reads; none when it has nothing to hand out, now or later.
+    /// The topics of the queue; `None` if it has nothing to deliver, now or later.
     async fn topics(&self, admin: &Admin) -> Result<Option<BTreeSet<String>>> {
         if !self.topic.is_empty() {
             return Ok(Some(self.topic.iter().cloned().collect()));
@@ -85,7 +91,7 @@ impl Take {
         let topics: BTreeSet<String> = places.map(|place| place.topic.to_string()).collect();
         if topics.is_empty() {
             bail!(
-                "queue {:?} has not begun with any topic; --topic names one",
+                "queue {:?} has no topics yet; specify one with --topic",
                 self.group
             );
         }
@@ -94,7 +100,7 @@ impl Take {
         Ok((!is_over).then_some(topics))
     }
 
-    /// Whether records wait that could be handed out.
+    /// Whether the queue has records available for delivery.
     async fn has_more(&self, admin: &Admin) -> bool {
         let Ok(known) = status::find(admin, &self.group).await else {
             return false;
@@ -104,8 +110,8 @@ impl Take {
         waiting.unwrap_or(0) > kept.unwrap_or(0)
     }
 
-    /// Takes as many as are wanted, or as there are. Returns how many; those to be given back are
-    /// `kept`.
+    /// Takes up to the requested number of records and returns the count. Records to be released
+    /// are added to `kept`.
     async fn take(
         &self,
         (consumer, admin): (&ShareConsumer, &Admin),
@@ -123,7 +129,7 @@ impl Take {
             };
             let Ok(job) = next else {
                 silent += patience;
-                // Brokers may be slow, or a new one may have taken over.
+                // A broker may be slow, or leadership may have moved.
                 if silent < FIRST_AFTER && self.has_more(admin).await {
                     continue;
                 }
@@ -147,7 +153,7 @@ impl Take {
     }
 }
 
-/// Which records of a queue nobody gets just now, and why.
+/// Describes the records that cannot be delivered right now, and why.
 fn kept_back<'a>(queues: impl Iterator<Item = &'a QueueStatus>) -> String {
     let (mut held, mut tried, mut dead) = (0, 0, 0);
     let mut troubles = BTreeSet::new();
@@ -159,9 +165,9 @@ fn kept_back<'a>(queues: impl Iterator<Item = &'a QueueStatus>) -> String {
     }
     let mut kept = String::new();
     for (count, why) in [
-        (held, "with members"),
-        (tried, "to be tried again"),
-        (dead, "given up, with a dead letter still to be written"),
+        (held, "in flight"),
+        (tried, "awaiting redelivery"),
+        (dead, "waiting to be written as dead letters"),
     ] {
         if count > 0 {
             kept += &format!("; {count} {why}");
@@ -173,7 +179,7 @@ fn kept_back<'a>(queues: impl Iterator<Item = &'a QueueStatus>) -> String {
     kept
 }
 
-/// Waits until the brokers have taken what was said of the records.
+/// Waits until the brokers have confirmed the acknowledgements.
 async fn settle(unheard: &mut Vec<Acknowledgement>) -> Result<()> {
     let mut lost = 0;
     for acknowledgement in unheard.drain(..) {
@@ -184,8 +190,8 @@ async fn settle(unheard: &mut Vec<Acknowledgement>) -> Result<()> {
     }
     if lost > 0 {
         eprintln!(
-            "tidelog: {lost} of these records were no longer this member's when it was done with \
-             them, and may come again"
+            "tidelog: the locks on {lost} of these records were lost before they were \
+             acknowledged, so they may be redelivered"
         );
     }
     Ok(())
@@ -205,8 +211,8 @@ mod tests {
         second.in_flight = 1;
         assert_eq!(
             kept_back([&first, &second].into_iter()),
-            "; 1 with members; 4 to be tried again; 6 given up, with a dead letter still to be \
-             written: topic dlq does not exist"
+            "; 1 in flight; 4 awaiting redelivery; 6 waiting to be written as dead letters: \
+             topic dlq does not exist"
         );
     }
 }

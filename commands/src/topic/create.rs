@@ -1,4 +1,4 @@
-//! `tidelog topic create`, also of what may be there already.
+//! `tidelog topic create`, including `--if-not-exists`.
 
 use super::{done, replication_factor, warn_of_replicas};
 use crate::settings::{self, Assignment, assignment};
@@ -9,28 +9,28 @@ use std::collections::HashSet;
 use std::io::Write;
 use tidelog_client::{Admin, ErrorCode, NewTopic, TopicInfo};
 
-/// Topics that one request asks for.
+/// Maximum number of topics in one request.
 const AT_ONCE: usize = 500;
 
 #[derive(Debug, Args)]
 pub struct Create {
-    /// What they are to be called
+    /// Names of the topics
     #[arg(required = true, value_name = "NAME")]
     names: Vec<String>,
-    /// Default: the cluster's num.partitions
+    /// Number of partitions; defaults to the cluster's num.partitions
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
-    /// Default: the cluster's default.replication.factor
+    /// Number of replicas; defaults to the cluster's default.replication.factor
     #[arg(long, short, alias = "replicas", value_name = "N")]
     #[arg(value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
-    /// A setting; may be given several times. Times and sizes may have units: 7d, 1h30m, 10MB, 1GiB
+    /// Topic setting. Can be repeated. Durations and sizes may have units: 7d, 1h30m, 10MB, 1GiB
     #[arg(long, short, value_name = "NAME=VALUE", value_parser = assignment)]
     config: Vec<Assignment>,
-    /// Leave a topic of that name as it is, and succeed
+    /// Succeed without changes if the topic already exists
     #[arg(long)]
     if_not_exists: bool,
-    /// Only check whether it could be created
+    /// Only validate the request
     #[arg(long)]
     validate_only: bool,
 }
@@ -69,7 +69,7 @@ impl Create {
         }
     }
 
-    /// Tells what came of one topic.
+    /// Reports the result for one topic.
     async fn tell(
         &self,
         name: &str,
@@ -99,7 +99,7 @@ impl Create {
         Ok(())
     }
 
-    /// Tells that the topic is there, and on standard error how it differs from what was asked for.
+    /// Reports that the topic exists and, on standard error, how it differs from the request.
     fn leave(&self, there: &TopicInfo, json: bool) -> Result<()> {
         let mut out = std::io::stdout().lock();
         if json {
@@ -109,7 +109,7 @@ impl Create {
             });
             writeln!(out, "{line}")?;
         } else {
-            writeln!(out, "topic {} is there already", there.name)?;
+            writeln!(out, "topic {} already exists", there.name)?;
         }
         let asked = (self.partitions, self.replication_factor);
         let has = (there.partitions.len(), replication_factor(there));
@@ -120,23 +120,23 @@ impl Create {
     }
 }
 
-/// How many of `names`, from the first on, go into one request: not too many, and none twice, as
-/// brokers would refuse that.
+/// The number of leading `names` that fit in one request: at most the batch size, and without
+/// duplicates, which brokers reject.
 fn for_one_request(names: &[String]) -> usize {
     let mut known = HashSet::new();
     let some = names.iter().take(AT_ONCE);
     some.take_while(|name| known.insert(*name)).count()
 }
 
-/// What is not as it was asked for, with the remedy: numbers of partitions and of replicas.
+/// Describes how the partition and replica counts differ from the request, each with a remedy.
 fn differences(name: &str, asked: (Option<i32>, Option<i16>), has: (usize, usize)) -> Vec<String> {
     let mut found = Vec::new();
     let partitions = asked.0.and_then(|n| usize::try_from(n).ok());
     if let Some(asked) = partitions.filter(|&n| n != has.0) {
         let remedy = if asked > has.0 {
-            format!("`tidelog topic alter {name} --partitions {asked}` adds the others")
+            format!("`tidelog topic alter {name} --partitions {asked}` adds the rest")
         } else {
-            "a topic cannot lose partitions".to_owned()
+            "the partition count cannot be reduced".to_owned()
         };
         found.push(format!(
             "it has {} partitions, not {asked}; {remedy}",
@@ -181,7 +181,7 @@ mod tests {
             told(Some(6), None)
                 .contains("3 partitions, not 6; `tidelog topic alter t --partitions 6`")
         );
-        assert!(told(Some(2), None).contains("cannot lose partitions"));
+        assert!(told(Some(2), None).contains("cannot be reduced"));
         assert!(
             told(Some(3), Some(3)).starts_with("it has 1 replicas, not 3; `tidelog topic move t")
         );

@@ -1,4 +1,4 @@
-//! `tidelog topic delete-records`: makes partitions begin later.
+//! `tidelog topic delete-records`: advances the start offsets of partitions.
 
 use crate::output::Table;
 use crate::places::position::{self, Position, position};
@@ -12,11 +12,12 @@ use tidelog_client::{Admin, StartPosition, TopicPartition};
 #[derive(Debug, Args)]
 pub struct DeleteRecords {
     name: String,
-    /// The first that is kept: an offset, end, -N for the last N, a time such as 2026-12-20 or
-    /// 2026-12-20T13:30:00+01:00, @MILLISECONDS since 1970, or a time ago such as 1h30m or 7d
-    #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = position)]
+    /// First record to keep: an offset, end, -N for the last N records, a time such as 2026-12-20
+    /// or 2026-12-20T13:30:00+01:00, @MILLISECONDS since 1970, or a duration ago such as 1h30m or
+    /// 7d
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = position)]
     before: Position,
-    /// Of this partition only; may be given several times
+    /// Only this partition. Can be repeated
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     partition: Vec<i32>,
 }
@@ -53,8 +54,7 @@ impl DeleteRecords {
         Ok(())
     }
 
-    /// The first offset that each partition keeps; none stands for the end, which the broker knows
-    /// best.
+    /// The first offset to keep in each partition. `None` means the end, which the broker resolves.
     async fn kept(
         &self,
         admin: &Admin,
@@ -91,7 +91,7 @@ impl DeleteRecords {
     }
 }
 
-/// Where the last `count` records of each partition begin, or what is kept of them.
+/// The offset of the last `count` records in each partition, no lower than the start offset.
 fn last(first: &Offsets, mut ends: Offsets, count: i64) -> Offsets {
     for (place, offset) in &mut ends {
         let first = first.get(place).copied().unwrap_or(0);

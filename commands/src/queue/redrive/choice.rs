@@ -1,40 +1,41 @@
-//! Which dead letters are meant, as the command line says it.
+//! The command-line options that select dead letters.
 
 use crate::places::Places;
 use crate::places::position::Position;
 use clap::Args;
 use tidelog_groups::letters::{self, Letter};
 
-/// Which letters are meant.
+/// Options that select dead letters.
 #[derive(Debug, Args)]
 pub struct Choice {
-    /// Only records that were in these topics or partitions, as TOPIC or TOPIC:PARTITION,...; may
-    /// be given several times
+    /// Only records from these source topics or partitions, as TOPIC or TOPIC:PARTITION,... Can be
+    /// repeated
     #[arg(long, value_parser = crate::places::places)]
     topic: Vec<Places>,
-    /// Only records that had this offset there; several with commas between them
+    /// Only records with these source offsets, separated by commas
     #[arg(long, value_name = "N", value_delimiter = ',', requires = "topic")]
     #[arg(value_parser = clap::value_parser!(i64).range(0..))]
     offset: Vec<i64>,
-    /// Only records that were given up for a reason with this text in it, in any case of letters
+    /// Only records whose dead-letter reason contains this text, ignoring case
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
-    /// Only letters from this place on: a time such as 2026-12-20 or 2026-12-20T13:30:00+01:00, a
-    /// time ago such as 5m or 7d, -N for the last N of each partition, or an offset
-    #[arg(long, value_name = "PLACE", allow_hyphen_values = true)]
+    /// Only dead letters from this position on: a time such as 2026-12-20 or
+    /// 2026-12-20T13:30:00+01:00, a duration ago such as 5m or 7d, -N for the last N of each
+    /// partition, or an offset
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true)]
     #[arg(value_parser = crate::places::position::position)]
     since: Option<Position>,
-    /// Only letters before this place, said as for --since
-    #[arg(long, value_name = "PLACE", allow_hyphen_values = true)]
+    /// Only dead letters before this position, in the same format as --since
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true)]
     #[arg(value_parser = crate::places::position::position)]
     until: Option<Position>,
-    /// At most this many
+    /// Maximum number of dead letters
     #[arg(long, short = 'n', value_name = "N")]
     max_records: Option<u64>,
 }
 
 impl Choice {
-    /// Those of the queue, or all.
+    /// Builds the filter for one queue, or for all if `group` is `None`.
     pub fn of(self, group: Option<String>) -> letters::Choice {
         letters::Choice {
             since: self.since,

@@ -1,4 +1,4 @@
-//! Tells how many dead letters come back, and in which way.
+//! Reports how many dead letters are redriven, and how.
 
 use crate::color::plain;
 use crate::output::Table;
@@ -9,14 +9,20 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use tidelog_groups::letters::{BOOK, Counts, Report};
 
-/// Prints what was brought back, or would be.
+/// Prints the result of a redrive or dry run.
 ///
 /// # Errors
-/// When nobody reads it.
+/// Fails if standard output is closed.
 pub fn print(report: &Report, letters: &str, executed: bool, json: bool) -> Result<()> {
     let mut out = std::io::stdout().lock();
     let header = [
-        "QUEUE", "TOPIC", "REASON", "LETTERS", "AGAIN", "COPIED", "GONE",
+        "QUEUE",
+        "TOPIC",
+        "REASON",
+        "DEAD LETTERS",
+        "REDELIVERED",
+        "COPIED",
+        "GONE",
     ];
     let mut table = Table::new(header);
     for (row, counts) in &report.rows {
@@ -45,8 +51,8 @@ pub fn print(report: &Report, letters: &str, executed: bool, json: bool) -> Resu
     }
     for (group, count) in &report.stay {
         eprintln!(
-            "tidelog: {count} dead letters stay, because queue {group:?} is gone or has not \
-             started in their partitions; start a worker, then redrive again"
+            "tidelog: {count} dead letters were not redriven, because queue {group:?} does not \
+             exist or has not started in their partitions; start a worker, then redrive again"
         );
     }
     for ((topic, risk), count) in &report.skipped {
@@ -58,10 +64,7 @@ pub fn print(report: &Report, letters: &str, executed: bool, json: bool) -> Resu
         return Ok(());
     }
     if report.rows.is_empty() {
-        writeln!(
-            out,
-            "no dead letter in topic {letters} is left to be brought back"
-        )?;
+        writeln!(out, "topic {letters} has no dead letters left to redrive")?;
         return Ok(());
     }
     table.print(&mut out)?;
@@ -73,8 +76,8 @@ fn summary(report: &Report, letters: &str, executed: bool) -> String {
     let back = report.back();
     if executed {
         return format!(
-            "{back} brought back; the letters stay in {letters}, and the offsets of group {BOOK} \
-             there say that they are done with"
+            "{back} redriven; the dead letters remain in {letters}, where the offsets of group \
+             {BOOK} mark them as processed"
         );
     }
     let mut text = String::new();
@@ -84,13 +87,13 @@ fn summary(report: &Report, letters: &str, executed: bool) -> String {
     };
     if !report.copied_for_queues.is_empty() {
         let topics = named(&report.copied_for_queues);
-        text += &format!("consumer groups that read {topics} get the copies, too\n");
+        text += &format!("consumer groups that read {topics} will also receive the copies\n");
     }
     if !report.copied_for_all.is_empty() {
         let topics = named(&report.copied_for_all);
-        text += &format!("everybody who reads {topics} gets the copies\n");
+        text += &format!("all consumers of {topics} will receive the copies\n");
     }
-    text + &format!("nothing is changed yet; add --execute to bring {back} back")
+    text + &format!("nothing was changed; add --execute to redrive {back}")
 }
 
 fn one_line(text: &str) -> String {
