@@ -1,5 +1,5 @@
-//! Finds batches in a segment: by its sparse index, and then from one to the next. An index that
-//! leads astray is made again.
+//! Finds batches in a segment by its sparse index and a sequential scan from there. An incorrect
+//! index is rebuilt.
 
 use super::index::{OffsetEntry, TimeEntry};
 use super::segment::Segment;
@@ -8,12 +8,12 @@ use crate::batch::{BatchHeader, HEADER_BYTES, batch_crc};
 use crate::error::StorageError;
 use crate::ids::Offset;
 
-/// Bytes between the entries of an index that is made again: the default of `index.interval.bytes`.
+/// Entry interval of a rebuilt index: the default of `index.interval.bytes`.
 const INTERVAL_OF_REMADE: u32 = 4096;
 
 impl Segment {
-    /// Position and header of the batches from the last indexed one on, which is told to be, up to
-    /// the end or to one that is damaged.
+    /// Iterates from the last indexed batch to the end of the segment or the first corrupt batch.
+    /// Yields each batch's position, its header and whether it is indexed.
     pub fn tail(&self) -> impl Iterator<Item = Result<(u64, BatchHeader, bool), StorageError>> {
         let last = self.index.read().last_entry();
         let mut position = last.map_or(0, |entry| u64::from(entry.position));
@@ -38,7 +38,7 @@ impl Segment {
             };
             if !in_place {
                 failed = true;
-                return Some(Err(self.damaged(position, "its offset is wrong")));
+                return Some(Err(self.damaged(position, "unexpected offset")));
             }
             let batch = (position, header, was_indexed);
             next = header.last_offset() + 1;
@@ -59,20 +59,20 @@ impl Segment {
         Ok((header, view))
     }
 
-    /// The header that `bytes` of the batch at `position` begin with.
+    /// Parses the header of the batch at `position` from the start of `bytes`.
     pub fn parse_header(&self, position: u64, bytes: &[u8]) -> Result<BatchHeader, StorageError> {
         let header = BatchHeader::parse(bytes)
             .map_err(|e| StorageError::corrupt(self.path(), format!("at byte {position}: {e}")))?;
         if position + header.size_in_bytes() as u64 > self.bytes() {
             return Err(StorageError::corrupt(
                 self.path(),
-                format!("the batch at byte {position} is cut"),
+                format!("the batch at byte {position} is truncated"),
             ));
         }
         Ok(header)
     }
 
-    /// The header of a batch whose checksum is right.
+    /// The header of the batch at `position`, after verifying its checksum.
     fn whole_batch_at(&self, position: u64) -> Result<BatchHeader, StorageError> {
         let (header, _) = self.header_at(position)?;
         let end = position + header.size_in_bytes() as u64;
@@ -80,14 +80,13 @@ impl Segment {
         if batch_crc(&batch) == header.crc {
             Ok(header)
         } else {
-            Err(self.damaged(position, "its checksum is wrong"))
+            Err(self.damaged(position, "checksum mismatch"))
         }
     }
 
-    /// Position of the batch that contains `offset`, or after compaction of the first one behind
-    /// it. Otherwise batches follow each other without gaps; one that says otherwise is
-    /// damaged, as base offsets are not covered by a checksum. So are those of the index: one
-    /// that leads astray is made again.
+    /// Position of the batch that contains `offset` or, after compaction, of the first batch after
+    /// it. In an uncompacted segment an offset gap means corruption, because no checksum covers
+    /// base offsets. The index has no checksum either, and is rebuilt if it is wrong.
     pub fn position_of(&self, offset: Offset) -> Result<Option<u64>, StorageError> {
         let relative = u32::try_from((offset - self.base_offset).max(0)).unwrap_or(u32::MAX);
         let (entry, _) = self.index.read().entries_around(relative);
@@ -101,24 +100,24 @@ impl Segment {
             self.make_index_again(error)?;
             return Ok(position);
         }
-        // It may lie behind the damage.
+        // The offset may lie beyond the corrupt batch.
         self.position_from(self.closest_entries(relative).0, offset)
     }
 
-    /// The entries around `relative`, those that only the index's file has included.
+    /// The index entries around `relative`, including those that are only on disk.
     pub fn closest_entries(&self, relative: u32) -> (Option<OffsetEntry>, Option<OffsetEntry>) {
         let index = self.index.read();
         let all = index.with_all_offsets();
         all.as_ref().unwrap_or(&index).entries_around(relative)
     }
 
-    /// Where a batch begins that is not behind `offset`, as far as the index knows.
+    /// The position of an indexed batch at or before `offset`.
     pub fn position_before(&self, offset: Offset) -> u64 {
         let relative = (offset - self.base_offset).max(0) as u64;
         self.index.read().position_before(relative)
     }
 
-    /// Looks from an indexed batch on, or from the first one.
+    /// Scans for `offset` from an indexed batch, or from the first batch.
     fn position_from(
         &self,
         entry: Option<OffsetEntry>,
@@ -135,7 +134,7 @@ impl Segment {
                 None => self.follows(&header, next),
             };
             if !in_place {
-                return Err(self.damaged(position, "its offset is wrong"));
+                return Err(self.damaged(position, "unexpected offset"));
             }
             if header.last_offset() >= offset {
                 return Ok(Some(position));
@@ -146,8 +145,7 @@ impl Segment {
         Ok(None)
     }
 
-    /// Whether all batches up to where the last entry of the index leads are as they were, and it
-    /// is wrong.
+    /// Whether the last index entry is wrong although all batches up to its position are intact.
     pub fn has_wrong_index(&self) -> bool {
         let Some(entry) = self.index.read().last_entry() else {
             return false;
@@ -168,13 +166,12 @@ impl Segment {
         misses || there.is_ok_and(|h| self.follows(&h, next) && h.last_offset() != last)
     }
 
-    /// Makes the index, which leads to a batch that is not there, again from the batches, up to one
-    /// that is damaged.
+    /// Rebuilds an incorrect index from the batches, up to the first corrupt one.
     ///
     /// # Errors
-    /// When it cannot be written.
+    /// Fails if the index cannot be written.
     pub fn make_index_again(&self, error: &StorageError) -> Result<(), StorageError> {
-        tracing::warn!("the index is made again: {error}");
+        tracing::warn!("rebuilding the index: {error}");
         let mut index = self.index.write();
         let sealed = index.is_sealed();
         let mut made = index.emptied();

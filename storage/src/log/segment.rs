@@ -1,8 +1,8 @@
-//! One segment: a `.log` file of whole batches and its two sparse indexes.
+//! One segment: a `.log` file of complete batches and its two sparse indexes.
 //!
-//! Written with `pwrite`, read through mapped windows of the file ([`super::window`]). The length
-//! readers may touch is published after the bytes are written, so no page past the end of the file
-//! is ever touched. [`super::seek`] finds the batches in it.
+//! The file is written with `pwrite` and read through mapped windows ([`super::window`]). The
+//! readable length is published after the bytes are written, so readers never touch a page beyond
+//! the end of the file. [`super::seek`] finds the batches.
 
 use super::index::{OffsetEntry, SegmentIndex, TimeEntry, UNINDEXED_MAX};
 use super::synced::Synced;
@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Most slices one `pwritev` takes (Linux's `IOV_MAX`).
+/// Maximum number of slices per `pwritev` (Linux's `IOV_MAX`).
 const IOV_MAX: usize = 1024;
 
 /// Name of a segment's file.
@@ -34,52 +34,54 @@ pub fn file_name(base_offset: Offset, suffix: &str) -> String {
 #[derive(Default)]
 struct OpenFile {
     handle: Option<Arc<SharedFile>>,
-    /// The path leads to this file no more: the handle is all there is.
+    /// The path no longer refers to this file, so the handle must stay open.
     pinned: bool,
 }
 
-/// What was written behind the published end, and may never be published ([`super::ahead`]).
+/// Data written speculatively beyond the published end, which may never be published
+/// ([`super::speculative`]).
 #[derive(Default)]
 struct Behind {
-    /// Where it ends in the file.
+    /// End position of the data in the file.
     end: AtomicU64,
-    /// After the last Raft entry that the journal may look for in this file.
+    /// One past the last Raft entry that the journal may reference in this file.
     referred_until: AtomicU64,
-    /// It is unknown what of it is needed: a write here must repeat the bytes that are there.
+    /// Set when it is unknown which of the data is still needed, so its bytes must not change.
     spoilt: AtomicBool,
 }
 
 pub struct Segment {
     pub base_offset: Offset,
     path: PathBuf,
-    /// Bytes a mapping covers; the file never becomes larger.
+    /// Size of a mapping. The file never grows beyond it.
     capacity: u64,
     published: AtomicU64,
     file: Mutex<OpenFile>,
-    /// Where the segment ends when compaction may have left gaps between its batches, else −1.
+    /// The segment's end offset if compaction may have left gaps between its batches, or else −1.
     sparse_end: AtomicI64,
     pub windows: Windows,
     pub index: RwLock<SegmentIndex>,
-    /// Aborted transactions whose markers are here.
+    /// Aborted transactions whose markers are in this segment.
     pub txn_index: RwLock<TxnIndex>,
     max_timestamp: AtomicI64,
-    /// Bytes or index entries were written since the last sync.
+    /// Whether bytes or index entries were written since the last sync.
     dirty: AtomicBool,
-    /// Its files are removed, or about to be. A checkpoint that began before may still hold it.
+    /// Whether the files are removed or about to be. An earlier checkpoint may still hold the
+    /// segment.
     removed: AtomicBool,
-    /// Held while a sync is under way.
+    /// Held during a sync.
     syncing: Mutex<()>,
     synced: Mutex<Synced>,
     behind: Behind,
     write_back: WriteBack,
-    /// When it was made, or after a restart, when it was last written.
+    /// Creation time or, after a restart, the time of the last write.
     pub created_ms: i64,
-    /// When it was last written.
+    /// Time of the last write.
     written_ms: AtomicI64,
 }
 
 impl Segment {
-    /// A segment to be written; its file is made at the first write.
+    /// Creates an empty segment. Its file is created by the first write.
     pub fn create(dir: &Path, base_offset: Offset, capacity: u64) -> Segment {
         let created_ms = now_ms();
         Segment {
@@ -104,10 +106,9 @@ impl Segment {
         }
     }
 
-    /// A segment of an earlier run, `bytes` long; what lies behind is cut. `closed` means that it
-    /// is written no more and its indexes are complete; those of the last segment are brought
-    /// up to its length. Indexes that cannot be right are built anew, up to the first damaged
-    /// header if there is one. Offsets may be missing below `sparse_end`.
+    /// Opens an existing segment and truncates it to `bytes`. A `closed` segment is read-only and
+    /// has complete indexes; the indexes of the active one are brought up to date. Invalid indexes
+    /// are rebuilt, up to the first corrupt header. Offsets may be missing below `sparse_end`.
     pub fn open(
         dir: &Path,
         base_offset: Offset,
@@ -129,7 +130,7 @@ impl Segment {
         if length < bytes {
             return Err(StorageError::corrupt(
                 &path,
-                format!("{length} bytes, but {bytes} were synced"),
+                format!("the file has {length} bytes, but {bytes} were synced"),
             ));
         }
         if length > bytes {
@@ -148,7 +149,7 @@ impl Segment {
             windows: Windows::default(),
             max_timestamp: AtomicI64::new(index.last_timestamp()),
             index: RwLock::new(index),
-            // Read back once the segment's last offset is known.
+            // Loaded once the segment's last offset is known.
             txn_index: RwLock::new(TxnIndex::empty(dir, base_offset)),
             dirty: AtomicBool::new(false),
             removed: AtomicBool::new(false),
@@ -165,7 +166,7 @@ impl Segment {
         if closed && !intact {
             segment.seal();
         } else if !intact {
-            // The files that were thrown away must not be there the next time.
+            // Overwrite the discarded index files, so that the next startup does not find them.
             segment.index.write().persist()?;
         }
         Ok(segment)
@@ -179,7 +180,7 @@ impl Segment {
         self.capacity
     }
 
-    /// Whether it is read so quickly that no other file needs to tell what is in it.
+    /// Whether the segment is small enough to scan without index files.
     pub fn is_small(&self) -> bool {
         self.bytes() < UNINDEXED_MAX
     }
@@ -192,7 +193,8 @@ impl Segment {
         self.max_timestamp.load(Ordering::Acquire)
     }
 
-    /// For retention; records without a timestamp are as old as the last write, as in Kafka.
+    /// The timestamp that retention uses. As in Kafka, records without a timestamp are as old as
+    /// the last write.
     pub fn retention_timestamp(&self) -> i64 {
         match self.max_timestamp() {
             timestamp if timestamp < 0 => self.written_ms(),
@@ -204,12 +206,12 @@ impl Segment {
         self.written_ms.load(Ordering::Acquire)
     }
 
-    /// Whether something written is not known to be durable. True also while another thread syncs.
+    /// Whether any written data is not known to be durable. Also true while another thread syncs.
     pub fn needs_sync(&self) -> bool {
         self.dirty.load(Ordering::Acquire) || self.syncing.try_lock().is_none()
     }
 
-    /// Says that something of it was written.
+    /// Marks the segment as needing a sync.
     pub fn mark_written(&self) {
         self.dirty.store(true, Ordering::Release);
     }
@@ -228,11 +230,12 @@ impl Segment {
             return Ok(handle.clone());
         }
         if !self.is_on_disk() {
-            // Of a segment that began here before a crash; this one's may be written much later.
+            // Remove stale indexes of a segment that had this base offset before a crash. The new
+            // ones may be written much later.
             remove_files(&self.path, &["index", "timeindex"])
                 .map_err(|e| StorageError::io(&self.path, e))?;
         }
-        // Only a segment that nothing was written to has no file yet.
+        // Only an empty segment has no file yet.
         let opened = OpenOptions::new()
             .read(true)
             .write(true)
@@ -245,8 +248,8 @@ impl Segment {
         Ok(opened)
     }
 
-    /// Holds on to the file, which is about to lose its name: readers that still have this segment
-    /// must not find another file, or none, under its path.
+    /// Keeps the file open before it is unlinked or replaced, so that remaining readers of this
+    /// segment do not reopen its path.
     pub fn pin(&self) -> Result<(), StorageError> {
         self.txn_index.write().hold()?;
         let mut file = self.file.lock();
@@ -260,21 +263,21 @@ impl Segment {
         self.sparse_end.load(Ordering::Acquire) >= 0
     }
 
-    /// Lets offsets be missing below `end`, where the next segment begins.
+    /// Allows offset gaps below `end`, the base offset of the next segment.
     pub fn set_sparse(&self, end: Offset) {
         self.sparse_end.store(end, Ordering::Release);
     }
 
-    /// Whether the batch of `header` may be the one after an offset before `next`. Base offsets are
-    /// not covered by a checksum, so that they have to fit between their neighbours.
+    /// Whether the batch of `header` may follow a batch that ended just before `next`. No checksum
+    /// covers base offsets, so they are validated against their neighbours.
     pub fn follows(&self, header: &BatchHeader, next: Offset) -> bool {
         let sparse_end = self.sparse_end.load(Ordering::Acquire);
         header.base_offset == next
             || (header.base_offset > next && header.last_offset() < sparse_end)
     }
 
-    /// Writes `slices` at the end without publishing them. On an error nothing is visible, and the
-    /// next write goes over what was written.
+    /// Writes `slices` at the end without publishing them. After an error nothing is visible, and
+    /// the next write overwrites the partial data.
     pub fn write(&self, slices: &[IoSlice<'_>]) -> Result<(), StorageError> {
         let written = self.write_at(slices, self.bytes());
         match written {
@@ -285,8 +288,8 @@ impl Segment {
                 }
             }
             Err(_) if self.written_end() <= self.bytes() => {
-                // What was half written must not be taken for records once the segment is
-                // closed. Nothing past the published end has ever been read.
+                // A partial write must not be mistaken for records once the segment is closed.
+                // Nothing beyond the published end has been read.
                 let _ = self.file()?.set_len(self.bytes());
             }
             Err(_) => {}
@@ -294,7 +297,7 @@ impl Segment {
         written.map(|_| ())
     }
 
-    /// Writes `slices` at a position from the published end on; where they end.
+    /// Writes `slices` at or beyond the published end and returns their end position.
     pub fn write_at(&self, slices: &[IoSlice<'_>], mut at: u64) -> Result<u64, StorageError> {
         let file = self.file()?;
         for chunk in slices.chunks(IOV_MAX) {
@@ -304,8 +307,8 @@ impl Segment {
         Ok(at)
     }
 
-    /// Says that something is about to be written up to `end`, the last of it being Raft entry
-    /// `index`.
+    /// Records that a speculative write is about to extend the file to `end`, with Raft entry
+    /// `index` last.
     pub fn write_behind_end(&self, end: u64, index: u64) {
         self.behind.end.fetch_max(end, Ordering::AcqRel);
         self.behind
@@ -313,7 +316,7 @@ impl Segment {
             .fetch_max(index + 1, Ordering::AcqRel);
     }
 
-    /// Where what was written behind the published end ends; not behind that when there is nothing.
+    /// End position of the speculative data. Does not exceed the published end if there is none.
     pub fn written_end(&self) -> u64 {
         self.behind.end.load(Ordering::Acquire)
     }
@@ -330,7 +333,7 @@ impl Segment {
         self.behind.spoilt.load(Ordering::Acquire)
     }
 
-    /// Ends the file of a closed segment where what was published ends, durably.
+    /// Durably truncates the file of a closed segment to its published length.
     pub fn cut(&self) -> Result<(), StorageError> {
         let file = self.file()?;
         keeping_age(&file, || file.set_len(self.bytes()))
@@ -340,8 +343,8 @@ impl Segment {
         Ok(())
     }
 
-    /// Replaces published bytes that are damaged by what they were, and syncs. A reader that had
-    /// the damaged bytes has not passed their checksum.
+    /// Overwrites corrupt published bytes with their original content, and syncs. Readers never
+    /// served the corrupt bytes, which failed their checksum.
     pub fn overwrite(&self, position: u64, bytes: &[u8]) -> Result<(), StorageError> {
         let file = self.file()?;
         let write = || write_all(&file, &[IoSlice::new(bytes)], position);
@@ -350,12 +353,12 @@ impl Segment {
             .map_err(|e| StorageError::io(&self.path, e))
     }
 
-    /// The error of a batch at `position` that is not what was written.
+    /// The error for a corrupt batch at `position`.
     pub fn damaged(&self, position: u64, reason: &str) -> StorageError {
         StorageError::corrupt(&self.path, format!("batch at byte {position}: {reason}"))
     }
 
-    /// Makes the batch of `header`, written at the present end, readable.
+    /// Makes the batch of `header`, already written at the published end, readable.
     pub fn publish(&self, header: &BatchHeader, interval: u32) {
         let position = self.bytes();
         let size = header.size_in_bytes() as u64;
@@ -365,7 +368,7 @@ impl Segment {
         self.published.store(position + size, Ordering::Release);
     }
 
-    /// Takes over `bytes` that lie in a file which will be this segment's, indexed batch by batch.
+    /// Takes over `bytes` of already indexed batches in a file that will become this segment's.
     pub fn adopt(&mut self, bytes: u64, end: Offset, written_ms: i64) {
         self.index.get_mut().seal();
         self.published = AtomicU64::new(bytes);
@@ -375,7 +378,7 @@ impl Segment {
         self.set_sparse(end);
     }
 
-    /// Notes the batch of `header` at `position`. One without records has no timestamp to be found.
+    /// Indexes the batch of `header` at `position`. An empty batch contributes no timestamp.
     pub fn index_batch(&self, header: &BatchHeader, position: u64, interval: u32) {
         let timestamp = if header.record_count == 0 {
             -1
@@ -399,7 +402,7 @@ impl Segment {
         );
     }
 
-    /// Notes what is behind the last batch in the index.
+    /// Indexes the batches after the last index entry.
     fn reindex(&self, interval: u32) -> Result<(), StorageError> {
         for batch in self.tail() {
             match batch {
@@ -408,7 +411,8 @@ impl Segment {
                 }
                 Ok(_) => {}
                 Err(StorageError::Corrupt { .. }) => {
-                    // Nobody knows what is behind it; it must not be taken for older than it is.
+                    // The timestamps beyond the corrupt batch are unknown, and the segment must not
+                    // appear older than it is.
                     self.max_timestamp
                         .fetch_max(self.created_ms, Ordering::AcqRel);
                     break;
@@ -419,7 +423,7 @@ impl Segment {
         Ok(())
     }
 
-    /// A view that covers `[from, to)`, which readers may touch up to `bytes()`.
+    /// A view that covers `[from, to)`. Readers may access it up to `bytes()`.
     pub fn view(&self, from: u64, to: u64) -> Result<View, StorageError> {
         if let Some(view) = self.windows.present(from, to) {
             return Ok(view);
@@ -432,7 +436,7 @@ impl Segment {
         self.file.lock().handle.is_some()
     }
 
-    /// Closes the file if it is synced. It is opened again when it is needed.
+    /// Closes the file if it is synced. It is reopened on demand.
     pub fn close_file(&self) {
         let mut file = self.file.lock();
         if !file.pinned && !self.needs_sync() {
@@ -440,7 +444,7 @@ impl Segment {
         }
     }
 
-    /// Makes durable what was written ahead to `part` of its `file`.
+    /// Makes the speculative write to `part` of the segment's `file` durable.
     pub fn sync_ahead(
         &self,
         file: &File,
@@ -450,7 +454,7 @@ impl Segment {
         let follows = part.start <= self.bytes() || self.synced.lock().goes_on_at(part.start);
         self.sync_part(file, part.clone())?;
         if caching == Caching::Drop {
-            // Otherwise a batch before it is still to be written to its first page.
+            // Otherwise an earlier batch has yet to be written to the first page.
             let from = if follows {
                 page_of(part.start)
             } else {
@@ -467,9 +471,9 @@ impl Segment {
         sync_range(file, part, is_last).map_err(|e| StorageError::io(&self.path, e))
     }
 
-    /// Sends to the disk what a sync would have to; how many bytes that is at most.
+    /// Starts writeback of the data that a sync would write. Returns an upper bound on its size.
     pub fn send_unsynced(&self) -> u64 {
-        // A file that is closed is synced.
+        // A closed file is already synced.
         let Some(file) = self.file.lock().handle.clone() else {
             return 0;
         };
@@ -480,8 +484,8 @@ impl Segment {
         bytes
     }
 
-    /// Makes everything published before the call durable, indexes included. Nobody who writes or
-    /// reads meanwhile waits for that.
+    /// Makes everything published before the call durable, including the indexes. Does not block
+    /// concurrent reads or writes.
     pub fn sync(&self, caching: Caching) -> Result<(), StorageError> {
         let _syncing = self.syncing.lock();
         let is_removed = || self.removed.load(Ordering::SeqCst);
@@ -497,7 +501,7 @@ impl Segment {
     }
 
     fn sync_batches(&self, caching: Caching) -> Result<(), StorageError> {
-        // What lies behind the end goes to the disk when the journal is to refer to it.
+        // Data beyond the published end is synced when the journal is about to reference it.
         let (file, end) = (self.file()?, self.bytes());
         let missing = self.synced.lock().missing(end);
         self.sync_part(&file, missing.clone())?;
@@ -509,8 +513,8 @@ impl Segment {
         Ok(())
     }
 
-    /// Ends writing: the last timestamp goes into the time index, as in Kafka, and the index files
-    /// are there for whoever looks at the closed segment. They are synced with the segment.
+    /// Closes the segment for writing. As in Kafka, adds the last timestamp to the time index, and
+    /// writes the index files for external tools. They are synced with the segment.
     pub fn seal(&self) {
         if self.written_end() > self.bytes() {
             self.spoil();
@@ -520,14 +524,16 @@ impl Segment {
         index.seal();
         self.mark_written();
         if let Err(error) = index.persist() {
-            tracing::debug!("index of a closed segment, tried again with its sync: {error}");
+            tracing::debug!(
+                "cannot write the index of a closed segment; the next sync will retry: {error}"
+            );
         }
     }
 
-    /// Removes the files. Readers that still have the segment keep its bytes.
+    /// Removes the files. Readers that still hold the segment keep its data.
     pub fn remove(&self) -> io::Result<()> {
         if self.is_on_disk() {
-            // Gone already: nobody can want to read it.
+            // If the file is already gone, there is nothing to keep for readers.
             let _ = self.pin();
         }
         self.removed.store(true, Ordering::SeqCst);
@@ -538,7 +544,7 @@ impl Segment {
     }
 }
 
-/// Removes those of a segment's files that are there; `path` is that of its log file.
+/// Removes a segment's files with the given suffixes, if they exist. `path` is its log file.
 pub fn remove_files(path: &Path, suffixes: &[&str]) -> io::Result<()> {
     for suffix in suffixes {
         match std::fs::remove_file(path.with_extension(suffix)) {
@@ -549,8 +555,8 @@ pub fn remove_files(path: &Path, suffixes: &[&str]) -> io::Result<()> {
     Ok(())
 }
 
-/// Does `change`, which brings no newer records: where they have no timestamps, they are as old as
-/// the last modification of their file, also after a restart.
+/// Runs `change`, which adds no newer records, and preserves the file's modification time. That
+/// time is the age of records without timestamps, also after a restart.
 fn keeping_age<T>(file: &File, change: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
     let modified = file.metadata()?.modified()?;
     let changed = change()?;

@@ -1,4 +1,4 @@
-//! Bytes of a log that can be sent without passing through this process.
+//! Log bytes that can be sent without copying them through this process.
 
 use crate::blocks::SharedFile;
 use bytes::{Buf, Bytes};
@@ -6,8 +6,8 @@ use std::borrow::Borrow;
 use std::ops::Deref;
 use std::sync::Arc;
 
-/// Bytes in memory, and the place in a file where the same bytes are. They never change there while
-/// the slice exists.
+/// Bytes in memory, and optionally the location of the same bytes in a file. That part of the file
+/// does not change while the slice exists.
 #[derive(Clone, Debug, Default)]
 pub struct Slice {
     bytes: Bytes,
@@ -15,7 +15,7 @@ pub struct Slice {
 }
 
 impl Slice {
-    /// `bytes`, which `file` has at `position`.
+    /// A slice of `bytes`, which `file` holds at `position`.
     pub fn in_file(bytes: Bytes, file: Arc<SharedFile>, position: u64) -> Slice {
         Slice {
             bytes,
@@ -23,7 +23,7 @@ impl Slice {
         }
     }
 
-    /// The file that holds these bytes, and where in it they begin.
+    /// The file that holds these bytes, and their position in it.
     pub fn place(&self) -> Option<(&Arc<SharedFile>, u64)> {
         self.place.as_ref().map(|(file, at)| (file, *at))
     }
@@ -42,7 +42,7 @@ impl Slice {
         }
     }
 
-    /// Leaves out the first `count` bytes.
+    /// Skips the first `count` bytes.
     pub fn advance(&mut self, count: usize) {
         self.bytes.advance(count);
         if let Some((_, position)) = &mut self.place {

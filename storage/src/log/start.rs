@@ -1,4 +1,4 @@
-//! Where the log starts: retention, and the removal of what lies below.
+//! The log start offset: retention, and the removal of segments below it.
 
 use super::segment::Segment;
 use super::{PartitionLog, Writer, files};
@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 impl PartitionLog {
-    /// Whether moving the log start to `offset` would wait for the disk, as segments go with it.
+    /// Whether advancing the log start offset to `offset` would block on the disk because it
+    /// removes segments.
     pub fn start_waits_for_disk(&self, offset: Offset) -> bool {
         let end = self.log_end_offset();
         let moves = self.log_start_offset() < offset && offset <= end;
@@ -17,11 +18,11 @@ impl PartitionLog {
             && *self.marked_start.lock() < offset
     }
 
-    /// Does that waiting beforehand, while the log can be written and read. The move has to be
-    /// committed: after a crash the log starts there.
+    /// Performs that blocking write in advance, without stalling reads or appends. The new offset
+    /// must already be committed, because the log starts there after a crash.
     ///
     /// # Errors
-    /// [`StorageError::Closed`] when the log is deleted; I/O errors.
+    /// Returns [`StorageError::Closed`] if the log is deleted, or an I/O error.
     pub fn prepare_start(&self, offset: Offset) -> Result<(), StorageError> {
         let _there = self.presence.hold()?;
         match self.start_waits_for_disk(offset) {
@@ -30,7 +31,7 @@ impl PartitionLog {
         }
     }
 
-    /// Notes durably that nothing below `offset` is needed, unless that is noted.
+    /// Durably records that nothing below `offset` is needed, unless already recorded.
     pub(super) fn mark_start(&self, offset: Offset) -> Result<(), StorageError> {
         let mut marked = self.marked_start.lock();
         if *marked < offset {
@@ -40,10 +41,10 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Moves the log start forward; segments wholly below it are removed, at the end of the log
-    /// also the one being written. Going back or past the end is ignored: the start never goes
-    /// back. What was removed stays removed after a crash, and an older checkpoint can still be
-    /// opened.
+    /// Advances the log start offset and removes the segments entirely below it, including the
+    /// active one if `offset` is the log end offset. An offset below the current start or beyond
+    /// the end is ignored. Removed data stays removed after a crash, and an older checkpoint can
+    /// still be opened.
     pub fn set_log_start_offset(&self, offset: Offset) -> Result<(), StorageError> {
         let _there = self.presence.hold()?;
         let mut writer = self.writer.lock();
@@ -55,21 +56,21 @@ impl PartitionLog {
             self.roll(0);
         }
         if !writer.swapping && self.count_below(offset) > 0 {
-            // Before anything changes: this may fail.
+            // This may fail, so do it before changing any state.
             self.mark_start(offset)?;
         }
         self.start.store(offset, Ordering::Release);
         writer.epochs.trim_front(offset);
         writer.epochs_dirty.store(true, Ordering::Release);
         if writer.swapping {
-            // Compaction is renaming files; it removes what has to go when it is done.
+            // Compaction is renaming files and will remove the segments when it finishes.
             return Ok(());
         }
         self.remove_below_start(&mut writer)
     }
 
-    /// Segments wholly below `offset`. A segment ends where the next one begins; the last one
-    /// stays.
+    /// Counts the segments entirely below `offset`. A segment ends where the next one starts, so
+    /// the last one is never counted.
     fn count_below(&self, offset: Offset) -> usize {
         let segments = self.segments.read();
         let pairs = segments.windows(2);
@@ -78,7 +79,7 @@ impl PartitionLog {
             .count()
     }
 
-    /// Removes segments wholly below the log start; under the writer's lock.
+    /// Removes the segments entirely below the log start offset. Requires the writer lock.
     pub(super) fn remove_below_start(&self, writer: &mut Writer) -> Result<(), StorageError> {
         let start = self.log_start_offset();
         let count = self.count_below(start);
@@ -94,9 +95,9 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Where the log would start if retention were applied now: only whole segments are given up,
-    /// as in Kafka also the one being written if nothing else is left. Negative limits mean
-    /// none.
+    /// The log start offset that applying retention now would give. Only whole segments are
+    /// deleted; as in Kafka, that includes the active one if it is the only one left. A negative
+    /// limit means unlimited.
     pub fn retention_candidate(
         &self,
         now_ms: i64,
@@ -124,7 +125,7 @@ impl PartitionLog {
             excess = excess.saturating_sub(segment.bytes());
             start = Some(end);
         }
-        // Consumers of committed records have not seen what comes later.
+        // `read_committed` consumers have not seen the records beyond the last stable offset.
         start
             .map(|s| s.min(self.last_stable_offset()))
             .filter(|s| *s > self.log_start_offset())

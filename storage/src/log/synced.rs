@@ -1,28 +1,29 @@
-//! Which bytes of a segment's file are durable.
+//! Tracks which bytes of a segment's file are durable.
 //!
-//! Batches that were written ahead are synced for the journal's sake. A checkpoint that finds only
-//! such batches need not ask the disk again, which with thousands of partitions is most of its time.
+//! Speculatively written batches are already synced for the journal. A checkpoint that finds only
+//! such batches skips its sync, which would otherwise dominate its time with thousands of
+//! partitions.
 
 use std::ops::Range;
 
 #[derive(Debug, Default)]
 pub struct Synced {
-    /// All before this is durable.
+    /// All bytes before this position are durable.
     until: u64,
-    /// The last parts that were synced for the journal, as far as they follow each other.
+    /// The latest contiguous range that was synced for the journal.
     ahead: Range<u64>,
-    /// Where the last batch ends that was written as it was applied. It may lie within `ahead`, in
-    /// room that was left for it.
+    /// End of the last batch that was written at apply time. It may lie within `speculative`, in
+    /// space reserved for it.
     appended: u64,
 }
 
 impl Synced {
-    /// Batches were written up to `end`, and are about to be published.
+    /// Records that batches were written up to `end` and are about to be published.
     pub fn note_appended(&mut self, end: u64) {
         self.appended = end;
     }
 
-    /// What was written ahead within `part` is durable.
+    /// Records that the speculative writes within `part` are durable.
     pub fn note_ahead(&mut self, part: Range<u64>) {
         if self.goes_on_at(part.start) {
             self.ahead.end = part.end;
@@ -31,17 +32,17 @@ impl Synced {
         }
     }
 
-    /// Whether what was last synced for the journal ends at `position`.
+    /// Whether the range last synced for the journal ends at `position`.
     pub fn goes_on_at(&self, position: u64) -> bool {
         position == self.ahead.end
     }
 
-    /// All that is published up to `end` is durable.
+    /// Records that all published data up to `end` is durable.
     pub fn note_all(&mut self, end: u64) {
         self.until = end;
     }
 
-    /// What has to be synced for that; it may be empty.
+    /// The range to sync in order to make the data up to `end` durable. It may be empty.
     pub fn missing(&self, end: u64) -> Range<u64> {
         let goes_on = self.appended <= self.until && self.ahead.contains(&self.until);
         let from = if goes_on { self.ahead.end } else { self.until };
@@ -55,7 +56,8 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
-        /// Batches are one byte each; `is_ahead` says which of them are written ahead.
+        /// Each batch is one byte. `is_speculative` selects the batches that are written
+        /// speculatively.
         #[test]
         fn a_checkpoint_leaves_out_only_what_is_durable(
             is_ahead in prop::collection::vec(prop::bool::weighted(0.8), 200),
@@ -67,7 +69,7 @@ mod tests {
             for (step, count) in steps {
                 match step {
                     0 => {
-                        // Not every part begins where the last one has ended.
+                        // A range does not always start where the previous one ended.
                         let from = referred + count / 3;
                         referred += count;
                         (from..referred).for_each(|at| durable[at] |= is_ahead[at]);
@@ -79,7 +81,7 @@ mod tests {
                             synced.note_appended(published as u64);
                         }
                     },
-                    // Others go on between a checkpoint's look at the end and its sync.
+                    // Other threads proceed between a checkpoint's read of the end and its sync.
                     2 => seen = published,
                     _ => {
                         synced.missing(seen as u64).for_each(|at| durable[at as usize] = true);

@@ -1,12 +1,12 @@
-//! What share groups have done with the log's records (KIP-932).
+//! The delivery state of the log's records for each share group (KIP-932).
 //!
-//! It is part of the log's state, as producers are: the same on all replicas, in checkpoints, and
-//! in what another replica is given to copy. The leader decides; a [`ShareChange`] says what
-//! becomes of which records, and names the [`ShareVersion`] of the group's progress that it was
-//! decided from. One that was decided from another version changes nothing.
+//! Like producer state, it is part of the log's state: identical on all replicas, and included in
+//! checkpoints and catch-up manifests. The leader makes all decisions. A [`ShareChange`] gives the
+//! new states of some records and the [`ShareVersion`] that it is based on. A change based on any
+//! other version has no effect.
 //!
-//! Records that nobody has had yet take no memory, and neither do those that are done with: there
-//! are [`Run`]s only for what lies between.
+//! Records that were never delivered take no memory, nor do those below the start offset. [`Run`]s
+//! exist only for the records in between.
 
 mod record;
 mod runs;
@@ -20,7 +20,7 @@ use crate::ids::Offset;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Neighbouring records in the same state.
+/// Consecutive records in the same state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Run {
     pub first: Offset,
@@ -28,42 +28,42 @@ pub struct Run {
     pub state: ShareState,
 }
 
-/// What has become of a record.
+/// The delivery state of a record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ShareState {
-    /// Nobody has had it.
+    /// Never delivered.
     New,
-    /// It was given back and waits to be handed out again, after this time in milliseconds since
-    /// 1970.
+    /// Released, and available for redelivery after `not_before_ms` (milliseconds since the Unix
+    /// epoch).
     Tried { deliveries: u16, not_before_ms: i64 },
-    /// A member has it.
+    /// Acquired by a member.
     Held { deliveries: u16, member: Arc<str> },
-    /// It is given up, and its dead letter is still to be written.
+    /// Archived, with its dead letter still to be written.
     Dead { deliveries: u16, reason: GivenUp },
-    /// Nobody gets it any more.
+    /// Finished; never delivered again.
     Done,
 }
 
-/// Why a record is given up.
+/// The reason why a record was archived.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum GivenUp {
-    /// A member said that it never works.
+    /// A member rejected it.
     Rejected,
-    /// It was handed out as often as is allowed.
+    /// It reached the delivery limit.
     Exhausted,
 }
 
-/// How many records a group is done with, by how.
+/// The number of records that a group has finished, by outcome.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Tally {
     pub acknowledged: u64,
     pub rejected: u64,
     pub exhausted: u64,
-    /// Gone from the log before anybody was done with them.
+    /// Deleted from the log before they were finished.
     pub lost: u64,
-    /// Of those given up, the ones that are in a topic for dead letters.
+    /// Archived records that were written to a dead letter topic.
     pub dead_letters: u64,
-    /// Not of them: how often any record was handed out once more.
+    /// The number of redeliveries, which is not an outcome.
     pub redelivered: u64,
 }
 
@@ -78,13 +78,13 @@ impl Tally {
     }
 }
 
-/// How many records from the start on are in which state, [`ShareState::New`] left out.
+/// The number of records in each state from the start offset on, excluding [`ShareState::New`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counts {
     pub tried: u64,
     pub held: u64,
     pub dead: u64,
-    /// Behind others that are not done with.
+    /// Finished, but preceded by unfinished records.
     pub done: u64,
 }
 
@@ -99,20 +99,20 @@ impl Counts {
         }
     }
 
-    /// Records that somebody has had, and that are not done with.
+    /// Records that have been delivered and are not finished.
     pub fn under_way(&self) -> u64 {
         self.tried + self.held + self.dead
     }
 }
 
-/// Which state of a group's progress something was decided from. One who decides takes the group
-/// over first, and may then decide the next change before the last one is committed: a version of
-/// one is never one of another, whatever was lost in between.
+/// The version of a group's progress that a change is based on. A writer first takes the group
+/// over, and may then propose a change before the previous one is committed. Versions of different
+/// writers never coincide, whichever changes are lost.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ShareVersion {
-    /// Index of the Raft entry with which the group was taken over; 0 before it begins.
+    /// Index of the Raft entry that took the group over, or 0 before the group starts.
     pub since: u64,
-    /// Changes after that.
+    /// Number of changes since that entry.
     pub changes: u64,
 }
 
@@ -126,11 +126,11 @@ impl ShareVersion {
     }
 }
 
-/// How far one group is.
+/// The progress of one share group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ShareProgress {
     pub version: ShareVersion,
-    /// All before it is done with.
+    /// The start offset. All earlier records are finished.
     pub start: Offset,
     runs: Spans<ShareState>,
     counts: Counts,
@@ -138,7 +138,7 @@ pub struct ShareProgress {
 }
 
 impl ShareProgress {
-    /// Of a group that begins at `start`.
+    /// The progress of a group that starts at `start`.
     pub fn begin(since: u64, start: Offset) -> ShareProgress {
         ShareProgress {
             version: ShareVersion { since, changes: 0 },
@@ -147,18 +147,18 @@ impl ShareProgress {
         }
     }
 
-    /// Takes over what `step` says. The start moves past what is done with.
+    /// Applies `step` as a new change. The start offset advances past finished records.
     pub fn advance(&mut self, step: &ShareStep) {
         self.begin_change();
         self.amend(step);
     }
 
-    /// What is taken over from here on belongs to another change.
+    /// Starts a new change, to which the following steps belong.
     pub fn begin_change(&mut self) {
         self.version = self.version.next();
     }
 
-    /// Takes over one of the steps that are [joined](ShareStep::join) in the last change.
+    /// Applies one of the steps that are [joined](ShareStep::join) into the last change.
     pub fn amend(&mut self, step: &ShareStep) {
         self.tally.add(step.tally);
         if let Some(start) = step.start {
@@ -204,17 +204,17 @@ impl ShareProgress {
         }
     }
 
-    /// What is not [`ShareState::New`], from the start on.
+    /// The runs that are not [`ShareState::New`], from the start offset on.
     pub fn runs(&self) -> impl DoubleEndedIterator<Item = Run> + '_ {
         self.runs.iter().map(run)
     }
 
-    /// The same from the run with `offset` on, or the next one.
+    /// The runs from the one that contains or follows `offset`.
     pub fn runs_from(&self, offset: Offset) -> impl Iterator<Item = Run> + '_ {
         self.runs.from(offset).map(run)
     }
 
-    /// What has become of `[first, last]`, [`ShareState::New`] left out.
+    /// The states of `[first, last]`, excluding [`ShareState::New`].
     pub fn within(
         &self,
         first: Offset,
@@ -223,7 +223,7 @@ impl ShareProgress {
         self.runs.within(first, last)
     }
 
-    /// What has become of the record at `offset`.
+    /// The state of the record at `offset`.
     pub fn state_of(&self, offset: Offset) -> ShareState {
         if offset < self.start {
             return ShareState::Done;
@@ -232,7 +232,7 @@ impl ShareProgress {
         here.next().map_or(ShareState::New, |run| run.2.clone())
     }
 
-    /// Nobody has had a record from there on.
+    /// The offset from which no record has been delivered.
     pub fn new_from(&self) -> Offset {
         let last = self.runs.iter().next_back();
         last.map_or(self.start, |(_, last, _)| last + 1)
@@ -242,7 +242,7 @@ impl ShareProgress {
         self.counts
     }
 
-    /// How many runs there are.
+    /// The number of runs.
     pub fn len(&self) -> usize {
         self.runs.len()
     }
@@ -260,15 +260,15 @@ fn run((first, last, state): (Offset, Offset, &ShareState)) -> Run {
     }
 }
 
-/// The progress of all groups in one log.
+/// The progress of all share groups in one log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Shares {
     groups: BTreeMap<String, ShareProgress>,
 }
 
 impl Shares {
-    /// Applies a change that is in the Raft log at `index`: where the group was taken over last, 0
-    /// when it is forgotten; `None` when the change was decided from another version.
+    /// Applies the change in Raft entry `index`. Returns the index of the group's last takeover, 0
+    /// if the group was deleted, or `None` if the change was based on another version.
     pub fn apply(&mut self, index: u64, change: &ShareChange) -> Option<u64> {
         let (group, follows) = (change.group(), change.follows());
         let present = self.groups.get_mut(group);
@@ -307,7 +307,7 @@ impl Shares {
         self.groups.get(group)
     }
 
-    /// The groups that have begun here.
+    /// The groups that have started on this log.
     pub fn groups(&self) -> impl Iterator<Item = &str> {
         self.groups.keys().map(String::as_str)
     }

@@ -1,4 +1,4 @@
-//! The progress of share groups and its changes, as they are stored and sent.
+//! The stored and replicated encoding of share group progress and its changes.
 
 use super::{GivenUp, Run, ShareProgress, ShareState, ShareVersion, Shares, Tally};
 use crate::ids::Offset;
@@ -7,17 +7,17 @@ use prost::Message;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// What a leader wants to change of one group's progress. `follows` is the version that it was
-/// decided from.
+/// A change to one group's progress, proposed by the leader. `follows` is the version that it is
+/// based on.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ShareChange {
-    /// Begins, or begins anew, at `start`.
+    /// Starts or restarts the group at `start`.
     Begin {
         group: String,
         follows: ShareVersion,
         start: Offset,
     },
-    /// Somebody else decides from here on, and what others have under way is refused.
+    /// A new writer takes over, which fences the changes that others have in flight.
     TakeOver {
         group: String,
         follows: ShareVersion,
@@ -33,14 +33,14 @@ pub enum ShareChange {
     },
 }
 
-/// What becomes of some records.
+/// State transitions for some records.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ShareStep {
-    /// Where the group begins from now on, also further back: then `runs` says what the records up
-    /// to the old start are.
+    /// The new start offset. If it moves back, `runs` gives the states of the records up to the old
+    /// start offset.
     pub start: Option<Offset>,
     pub runs: Vec<Run>,
-    /// How many more it is done with.
+    /// Increments to the group's totals.
     pub tally: Tally,
 }
 
@@ -49,7 +49,7 @@ impl ShareStep {
         *self == ShareStep::default()
     }
 
-    /// Adds what was decided after it, so that both are one change.
+    /// Merges a later step into this one, so that both form one change.
     pub fn join(&mut self, next: ShareStep) {
         self.start = next.start.or(self.start);
         self.runs.extend(next.runs);
@@ -103,7 +103,7 @@ impl ShareChange {
     /// Inverse of [`ShareChange::to_bytes`].
     ///
     /// # Errors
-    /// What cannot be understood.
+    /// Returns a description of the invalid input.
     pub fn from_bytes(bytes: &[u8]) -> Result<ShareChange, String> {
         let record = ChangeRecord::decode(bytes).map_err(|e| e.to_string())?;
         let group = record.group;
@@ -128,7 +128,7 @@ impl ShareChange {
                 },
             }),
             FORGET => Ok(ShareChange::Forget { group, follows }),
-            other => Err(format!("a change of kind {other} of a share group")),
+            other => Err(format!("unknown share group change kind {other}")),
         }
     }
 }
@@ -142,7 +142,7 @@ const TAKE_OVER: u32 = 4;
 struct ChangeRecord {
     #[prost(string, tag = "1")]
     group: String,
-    /// The version it follows.
+    /// With `changes`, the version that the change is based on.
     #[prost(uint64, tag = "2")]
     since: u64,
     #[prost(uint64, tag = "7")]
@@ -162,7 +162,7 @@ struct ChangeRecord {
 pub struct ProgressRecord {
     #[prost(string, tag = "1")]
     group: String,
-    /// Its version.
+    /// With `changes`, the version of the progress.
     #[prost(uint64, tag = "2")]
     since: u64,
     #[prost(uint64, tag = "6")]
@@ -177,7 +177,7 @@ pub struct ProgressRecord {
 
 #[derive(Clone, PartialEq, Message)]
 struct RunsRecord {
-    /// Each once: runs name them by their place here.
+    /// Distinct member IDs, which runs reference by index.
     #[prost(string, repeated, tag = "1")]
     members: Vec<String>,
     #[prost(message, repeated, tag = "2")]
@@ -188,14 +188,15 @@ struct RunsRecord {
 struct RunRecord {
     #[prost(int64, tag = "1")]
     first: i64,
-    /// How many more there are.
+    /// Number of records after the first.
     #[prost(int64, tag = "2")]
     more: i64,
     #[prost(uint32, tag = "3")]
     state: u32,
     #[prost(uint32, tag = "4")]
     deliveries: u32,
-    /// Not before when, in milliseconds since 1970; whose; or why: by the state.
+    /// Depends on the state: the earliest redelivery time in milliseconds since the Unix epoch, the
+    /// member index or the archive reason.
     #[prost(int64, tag = "5")]
     detail: i64,
 }
@@ -267,7 +268,7 @@ impl RunsRecord {
     fn runs(self) -> Result<Vec<Run>, String> {
         let members: Vec<Arc<str>> = self.members.into_iter().map(Arc::from).collect();
         let each = self.runs.into_iter().map(|run| {
-            let unknown = || format!("a record of a share group in the unknown state {run:?}");
+            let unknown = || format!("unknown share record state {run:?}");
             let deliveries = run.deliveries.try_into().unwrap_or(u16::MAX);
             let state = match (run.state, run.detail) {
                 (NEW, _) => ShareState::New,
@@ -344,7 +345,7 @@ impl Shares {
     /// Inverse of [`Shares::to_records`].
     ///
     /// # Errors
-    /// What cannot be understood.
+    /// Returns a description of the invalid input.
     pub fn from_records(records: &[ProgressRecord]) -> Result<Shares, String> {
         let mut shares = Shares::default();
         for record in records {

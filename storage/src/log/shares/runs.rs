@@ -1,13 +1,14 @@
-//! What holds for ranges of offsets, as few ranges as there can be.
+//! A map from offset ranges to values that merges adjacent ranges.
 
 use crate::ids::Offset;
 use std::collections::BTreeMap;
 
-/// A value for some of the offsets. By first offset; without overlaps, and neighbours differ.
+/// Values for some offsets, sorted by first offset. Spans never overlap, and adjacent spans have
+/// different values.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Spans<T>(BTreeMap<Offset, (Offset, T)>);
 
-/// Offsets `first` to `last`, and what holds for them.
+/// The first offset, the last offset and the value of a range.
 pub type Span<'a, T> = (Offset, Offset, &'a T);
 
 impl<T> Default for Spans<T> {
@@ -33,14 +34,14 @@ impl<T: Clone + PartialEq> Spans<T> {
         self.0.first_key_value().map(span)
     }
 
-    /// From the span with `offset` on, or the next one.
+    /// The spans from the one that contains or follows `offset`.
     pub fn from(&self, offset: Offset) -> impl Iterator<Item = Span<'_, T>> {
         let before = self.0.range(..offset).next_back();
         let within = before.filter(|(_, (last, _))| *last >= offset);
         within.into_iter().chain(self.0.range(offset..)).map(span)
     }
 
-    /// What lies in `[first, last]`, cut to it.
+    /// The spans within `[first, last]`, clipped to that range.
     pub fn within(&self, first: Offset, last: Offset) -> impl Iterator<Item = Span<'_, T>> {
         let spans = self
             .from(first)
@@ -48,7 +49,7 @@ impl<T: Clone + PartialEq> Spans<T> {
         spans.map(move |(from, to, value)| (from.max(first), to.min(last), value))
     }
 
-    /// Gives `[first, last]` a value, whatever it had; `None`: none.
+    /// Overwrites the value of `[first, last]`. `None` clears it.
     pub fn set(&mut self, first: Offset, last: Offset, value: Option<T>) {
         if last < first {
             return;
@@ -93,7 +94,7 @@ impl<T: Clone + PartialEq> Spans<T> {
         }
     }
 
-    /// Forgets what lies before `start`.
+    /// Removes all offsets below `start`.
     pub fn cut_below(&mut self, start: Offset) {
         if let Some((&first, _)) = self.0.first_key_value()
             && first < start

@@ -1,4 +1,4 @@
-//! The progress of share groups against a model with one state an offset.
+//! Tests share group progress against a model that stores one state per offset.
 
 use super::*;
 use proptest::prelude::*;
@@ -48,7 +48,7 @@ fn any_step() -> impl Strategy<Value = ShareStep> {
     })
 }
 
-/// The version after `changes` changes of who took over at `since`.
+/// The version after `changes` changes by the writer that took over at `since`.
 fn version(since: u64, changes: u64) -> ShareVersion {
     ShareVersion { since, changes }
 }
@@ -73,7 +73,7 @@ proptest! {
             for run in &step.runs {
                 model[run.first as usize..=run.last as usize].fill(run.state.clone());
             }
-            // What lies before the start is forgotten, also for a start that moves back.
+            // States below the start offset are discarded, even if the start later moves back.
             model[..start as usize].fill(ShareState::New);
             while model.get(start as usize) == Some(&ShareState::Done) {
                 model[start as usize] = ShareState::New;
@@ -152,15 +152,15 @@ fn a_change_that_was_decided_from_another_version_changes_nothing() {
     assert_eq!(shares.get("g").map(|progress| progress.start), Some(3));
     assert_eq!(shares.apply(12, &forget(version(8, 1))), Some(0));
     assert_eq!(shares.get("g"), None);
-    // Changes that were under way belong to the life before.
+    // Changes still in flight belong to the deleted incarnation of the group.
     assert_eq!(shares.apply(13, &begin(none, 5)), Some(13));
     assert_eq!(shares.apply(14, &advance(version(8, 2), nothing())), None);
     assert_eq!(shares.apply(15, &begin(version(13, 0), 0)), Some(15));
     assert_eq!(shares.groups().collect::<Vec<_>>(), ["g"]);
 }
 
-/// Two decide at once, each several changes ahead: what one of them has lost must not let its next
-/// change follow one of the other.
+/// Two writers each have several changes in flight. When one writer's change is lost, its next
+/// change must not apply on top of the other's.
 #[test]
 fn who_takes_over_is_followed_by_nobody_else() {
     let done = |first, last| {
@@ -179,7 +179,7 @@ fn who_takes_over_is_followed_by_nobody_else() {
         start: 0,
     };
     shares.apply(1, &begin);
-    // The first change of the old one is lost, and the new one takes over.
+    // The old writer's first change is lost, and the new writer takes over.
     let take_over = ShareChange::TakeOver {
         group: "g".to_owned(),
         follows: version(1, 0),

@@ -1,5 +1,5 @@
-//! Batches written before they are committed, with the journal referring to them: whatever happens
-//! to their entries and to the power, the log becomes what it would have become without that.
+//! Tests speculative writes that the journal references. Despite truncations and power failures,
+//! the log must end up as it would without them.
 
 use super::crash::copy_dir;
 use super::*;
@@ -22,18 +22,19 @@ const FOLDER: &str = "topic-3";
 
 #[derive(Debug, Clone)]
 enum Step {
-    /// New entries; of each batch its producer, its records, and whether it may be written ahead.
+    /// Appends entries. Each batch has a producer, a record count and whether it may be written
+    /// speculatively.
     Append {
         batches: Vec<(i64, usize, bool)>,
         ahead: bool,
     },
-    /// A producer sends its last batch again.
+    /// A producer resends its last batch.
     Repeat {
         producer: i64,
     },
-    /// The log is to start this part of 256 further on.
+    /// Advances the log start offset by this fraction (in 256ths) of the log.
     LogStart(u8),
-    /// This part of 256 of the entries that are not applied.
+    /// Applies this fraction (in 256ths) of the unapplied entries.
     Apply(u8),
     Truncate(u8),
     Checkpoint,
@@ -68,10 +69,10 @@ struct Entry {
     body: Bytes,
 }
 
-/// A file that is synced slowly, and while the power is on.
+/// A file that syncs slowly, and only while the power is on.
 struct Slow {
     file: Arc<dyn Elsewhere>,
-    /// Held while the disk is looked at.
+    /// Held while the test copies the disk.
     power: Arc<Mutex<()>>,
 }
 
@@ -81,7 +82,7 @@ impl Elsewhere for Slow {
     }
 
     fn sync(&self, range: Range<u64>) -> Result<(), StorageError> {
-        // Time for the journal to do what it must not do yet.
+        // Give the journal time to write too early, if it has that bug.
         std::thread::sleep(std::time::Duration::from_micros(300));
         let _on = self.power.lock();
         self.file.sync(range)
@@ -90,14 +91,14 @@ impl Elsewhere for Slow {
 
 struct Replica {
     root: TempDir,
-    /// Of the segments, what the disk has.
+    /// The durable contents of the segments.
     synced: DiskCopy,
     journal: Journal,
     log: Arc<PartitionLog>,
     entries: Vec<Entry>,
     applied: usize,
     references: BTreeMap<u64, EntryReference>,
-    /// Index and term of what the journal has said is durable.
+    /// Index and term of the entries that the journal has reported durable.
     acknowledged: Arc<Mutex<HashSet<(u64, u64)>>>,
     written_ahead: usize,
     config: LogConfig,
@@ -132,7 +133,7 @@ impl Replica {
             written_ahead: 0,
             power: Arc::default(),
         };
-        // Raft begins at 0, and not with a batch.
+        // The Raft log starts at index 0 with an entry that is not a batch.
         let first = Entry {
             index: 0,
             term: 0,
@@ -161,7 +162,7 @@ impl Replica {
         }
     }
 
-    /// As the log store does it; `may_write` says of which entries.
+    /// Appends like the log store. `may_write` selects the entries to write speculatively.
     fn append(&mut self, new: Vec<Entry>, may_write: &[bool]) {
         let unapplied = self.entries[self.applied..].iter();
         let pending: Vec<Pending> = unapplied
@@ -184,7 +185,11 @@ impl Replica {
             && let Some(written) = self.log.write_ahead(&pending, &batches)
         {
             let path = written.path().strip_prefix(self.root.path());
-            let segment: Arc<str> = path.expect("in the folder").to_str().expect("text").into();
+            let segment: Arc<str> = path
+                .expect("a path under the root")
+                .to_str()
+                .expect("text")
+                .into();
             for (batch, position) in batches.iter().zip(&written.positions) {
                 let Some(position) = *position else { continue };
                 self.written_ahead += 1;
@@ -232,9 +237,9 @@ impl Replica {
         }
     }
 
-    /// As `GroupMachine::checkpoint` does it.
+    /// Mirrors `GroupMachine::checkpoint`.
     fn checkpoint(&mut self) {
-        self.log.tidy().expect("tidied");
+        self.log.tidy().expect("remove unreferenced segments");
         let state = flush(&self.log);
         let last = self.applied.checked_sub(1).map(|at| &self.entries[at]);
         let applied = last.map(|entry| (entry.index, entry.term));
@@ -264,12 +269,12 @@ impl Replica {
         self.journal.submit(vec![truncate], None);
     }
 
-    /// Goes on in another folder, with what is on the disk.
+    /// Restarts in another directory from the contents of the disk.
     fn crash(&mut self, waits: bool, power_lost: bool) {
         if waits {
             assert!(self.journal.sync_barrier());
         }
-        // Nothing is synced from here on, so that the journal gets nothing more.
+        // Block further syncs, so that the journal receives no more records.
         let power = self.power.clone();
         let off = power.lock();
         let mut still = 0;
@@ -319,7 +324,7 @@ impl Replica {
             let lost = required.contains(&(entry.index, entry.term));
             assert!(!lost, "entry {} was acknowledged", entry.index);
         }
-        // A leader sends what is missing, and has what is not in its log truncated.
+        // The leader resends missing entries and truncates those that are not in its log.
         let missing = self.entries.split_off(self.applied + same);
         if found.len() > same {
             self.truncate(self.entries.len());
@@ -351,7 +356,8 @@ fn check(segment_bytes: u64, steps: &[Step]) -> usize {
     };
     let mut replica = Replica::new(config.clone());
     let mut longest = 0;
-    // What was applied once is committed: a crash may forget that, the other replicas don't.
+    // An applied entry is committed. This replica may forget that in a crash, but the others do
+    // not.
     let mut committed = 0;
     let mut term = 1;
     let mut sequences = [0; 3];
@@ -404,8 +410,7 @@ fn check(segment_bytes: u64, steps: &[Step]) -> usize {
         longest = longest.max(replica.entries.len());
         committed = committed.max(replica.applied);
     }
-    // The journal may refer to entries that were truncated, until others of their index are
-    // applied.
+    // The journal may reference truncated entries until their replacements are applied.
     while replica.entries.len() < longest {
         let next = Entry {
             index: replica.entries.len() as u64,
@@ -432,7 +437,7 @@ fn check(segment_bytes: u64, steps: &[Step]) -> usize {
         plain.log_start_offset(),
         plain.log_end_offset()
     );
-    // Two checkpoints later nothing of it is left but the log.
+    // After two checkpoints, no speculative data remains.
     for _ in 0..2 {
         replica.checkpoint();
         assert!(replica.journal.sync_barrier());
@@ -445,12 +450,15 @@ fn check(segment_bytes: u64, steps: &[Step]) -> usize {
         let file = std::fs::metadata(&segment.path).expect("a file");
         assert_eq!(file.len(), segment.bytes, "{}", segment.path.display());
     }
-    let files = std::fs::read_dir(replica.root.path().join(FOLDER)).expect("the folder");
+    let files = std::fs::read_dir(replica.root.path().join(FOLDER)).expect("list the directory");
     let logs = files.filter(|f| {
         let path = f.as_ref().expect("an entry").path();
         path.extension().is_some_and(|e| e == "log")
     });
-    assert!(logs.count() <= segments.len() + 1, "files are left");
+    assert!(
+        logs.count() <= segments.len() + 1,
+        "stale segment files remain"
+    );
     replica.journal.close();
     replica.written_ahead
 }
@@ -467,7 +475,8 @@ proptest! {
     }
 }
 
-/// What the property is worth: without faults almost everything is written ahead.
+/// Checks that the property test is meaningful: without faults, almost every batch is written
+/// speculatively.
 #[test]
 fn most_batches_are_written_once() {
     let append = |i: i64| Step::Append {
@@ -482,7 +491,8 @@ fn most_batches_are_written_once() {
     assert!(written > 180, "{written} of 240");
 }
 
-/// Room that is left between batches is written when its own is applied, after they were synced.
+/// Space reserved between batches is filled when its batch is applied, after its neighbours were
+/// synced.
 #[test]
 fn what_comes_between_synced_batches_is_synced_as_well() {
     let dir = scratch();
@@ -515,7 +525,7 @@ fn what_comes_between_synced_batches_is_synced_as_well() {
     assert!(state_of(&after) == state_of(&log));
 }
 
-/// A topic may become a compacted one while the journal refers to its segments.
+/// A topic may become compacted while the journal references its segments.
 #[test]
 fn segments_that_the_journal_refers_to_are_not_compacted() {
     let dir = scratch();
@@ -542,14 +552,14 @@ fn segments_that_the_journal_refers_to_are_not_compacted() {
         written.map_or(0, |w| w.positions.iter().flatten().count())
     };
     apply(1..=1);
-    assert_eq!(write(2..=3), 2, "three fill a segment");
+    assert_eq!(write(2..=3), 2, "three batches fill a segment");
     apply(2..=3);
     apply(4..=4);
     log.update_config(super::compaction::compacted());
     assert_eq!(
         write(5..=5),
         0,
-        "of a compacted log nothing is written ahead"
+        "a compacted log is not written speculatively"
     );
     let compact = || super::compaction::compact_at(&log, 5_000, 1 << 20).segments_before;
     assert_eq!(compact(), 0);

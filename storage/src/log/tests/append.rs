@@ -69,12 +69,12 @@ fn segments_roll_by_age() {
     let dir = scratch();
     let log = open(dir.path(), None);
     log.maybe_roll(i64::MAX / 2);
-    assert_eq!(log.segments().len(), 0, "nothing to end");
+    assert_eq!(log.segments().len(), 0, "there is no segment to roll");
     append(&log, &Sample::default(), 1);
     let now = super::super::segment::now_ms();
     log.maybe_roll(now);
     append(&log, &Sample::default(), 1);
-    assert_eq!(log.segments().len(), 1, "it is young");
+    assert_eq!(log.segments().len(), 1, "the segment is too young to roll");
     for _ in 0..2 {
         log.maybe_roll(now + small().segment_ms + 10_000);
     }
@@ -110,11 +110,11 @@ fn a_deleted_log_says_so_and_leaves_readers_their_bytes() {
     assert!(closed(log.read(0, 1, 1_000, true).map(drop)));
     assert!(closed(log.append(&[]).map(drop)));
     assert!(closed(log.begin_flush().map(drop)));
-    log.delete().expect("twice is the same");
+    log.delete().expect("delete is idempotent");
 }
 
-/// A flush that began before a topic went must not write into the folder of the next topic of that
-/// name.
+/// A flush that started before a topic was deleted must not write into the directory of a new topic
+/// of the same name.
 #[test]
 fn a_flush_under_way_leaves_nothing_in_a_folder_that_is_removed() {
     let dir = scratch();
@@ -123,7 +123,7 @@ fn a_flush_under_way_leaves_nothing_in_a_folder_that_is_removed() {
     append(&log, &Sample::default(), 1);
     let ticket = log.begin_flush().expect("a ticket");
     log.delete().expect("deleted");
-    std::fs::create_dir(&dir).expect("made anew");
+    std::fs::create_dir(&dir).expect("recreate the directory");
     let flushed = ticket.finish();
     assert!(matches!(flushed, Err(StorageError::Closed { .. })));
     assert_eq!(std::fs::read_dir(&dir).expect("listed").count(), 0);
@@ -170,7 +170,7 @@ enum Command {
     LogStart(Offset),
 }
 
-/// What only one replica does, or does at another time.
+/// Actions that only one replica takes, or takes at a different time.
 #[derive(Debug, Clone)]
 enum Local {
     Nothing,
@@ -207,7 +207,7 @@ fn local() -> impl Strategy<Value = Local> {
     ]
 }
 
-/// Epochs never go down in a Raft log.
+/// Epochs never decrease in a Raft log.
 fn run(log: &PartitionLog, command: &Command, epoch: &mut LeaderEpoch) -> Vec<AppendOutcome> {
     match command {
         Command::Append(samples) => {
@@ -272,7 +272,7 @@ fn a_fenced_batch_takes_effect_in_its_own_place_and_epoch_only() {
             origin: BatchOrigin::Fenced,
         }
     };
-    // Made for another epoch; right; after a record that is not there; right again.
+    // In order: wrong epoch, valid, offset gap, valid, duplicate offset.
     let outcomes = log
         .append(&[at(0, 2), at(0, 3), at(2, 3), at(1, 3), at(1, 3)])
         .expect("appended");

@@ -1,4 +1,4 @@
-//! What a replica leaves in the page cache.
+//! Tests which pages a replica leaves in the page cache.
 
 use super::*;
 use crate::log::in_turn_to_sync;
@@ -6,7 +6,7 @@ use crate::test_disk::{cached, on_disk};
 use std::fs::File;
 use std::ops::Range;
 
-/// A log with one batch, and that batch.
+/// Returns a log with one batch, and that batch.
 fn begun(dir: &Path, leads: bool, compact: bool) -> (PartitionLog, Bytes) {
     let config = LogConfig {
         compact,
@@ -37,7 +37,11 @@ fn a_checkpoint_lets_go_of_pages_that_nobody_reads() {
         };
         assert_eq!(left > 0, leads || compact, "{leads}, {compact}");
         assert_eq!(log.may_have_left_cache(2), left == 0);
-        assert_eq!(pages(&log, 0..1), Some(1), "all that a small log has");
+        assert_eq!(
+            pages(&log, 0..1),
+            Some(1),
+            "the first page of a small log stays cached"
+        );
     }
 }
 
@@ -64,7 +68,8 @@ fn a_page_that_an_earlier_batch_will_end_in_is_not_forgotten() {
     assert_ne!(pages(&log, from..from + 1), Some(0));
 }
 
-/// Of logs with a batch of so many bytes each, how many have sent it when each has its turn to sync.
+/// Creates `logs` logs with one batch of `bytes` each. At each log's turn to sync, counts the logs
+/// whose data has been written back.
 fn sent_in_turn(logs: usize, bytes: usize) -> Option<Vec<usize>> {
     let dir = on_disk()?;
     let batch = Sample::of(1, bytes, 1).build();
@@ -88,7 +93,7 @@ fn sent_in_turn(logs: usize, bytes: usize) -> Option<Vec<usize>> {
 fn logs_that_are_synced_in_turn_send_their_pages_some_at_a_time() {
     let many = [[64; 64].as_slice(), &[70; 6]].concat();
     for (bytes, expected) in [(1_000, many), (450_000, vec![5, 5, 5, 5, 5, 7, 7])] {
-        // The system may write everything at any moment, if others have written much.
+        // The kernel may write back everything at any time if other processes write a lot.
         let mut tries = (0..20).map(|_| sent_in_turn(expected.len(), bytes));
         assert!(tries.any(|sent| sent.is_none_or(|sent| sent == expected)));
     }

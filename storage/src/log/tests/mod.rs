@@ -34,7 +34,7 @@ use bytes::Bytes;
 use std::path::Path;
 use tempfile::TempDir;
 
-/// Segments of a few batches, an index entry for almost every batch.
+/// A config with segments of a few batches and an index entry for almost every batch.
 fn small() -> LogConfig {
     LogConfig {
         segment_bytes: 2_000,
@@ -55,7 +55,7 @@ fn open(dir: &Path, checkpoint: Option<&[u8]>) -> PartitionLog {
     open_with(dir, small(), checkpoint).expect("the log opens")
 }
 
-/// Makes everything durable; the bytes are what the journal would keep.
+/// Makes everything durable and returns the checkpoint that the journal would store.
 fn flush(log: &PartitionLog) -> Vec<u8> {
     log.begin_flush()
         .and_then(super::FlushTicket::finish)
@@ -79,7 +79,8 @@ fn append(log: &PartitionLog, sample: &Sample, epoch: LeaderEpoch) -> AppendOutc
     append_all(log, &[(sample.build(), epoch)])[0]
 }
 
-/// Writes the batch of entry `index` ahead, behind `pending` others of its size, and syncs it.
+/// Speculatively writes and syncs the batch of entry `index`, after `pending` batches of the same
+/// size.
 fn sync_ahead(log: &PartitionLog, index: u64, pending: u64, bytes: &Bytes) {
     let pending = (index - pending..index).map(|at| Pending::of(at, bytes).expect("a header"));
     let batch = AheadBatch {
@@ -133,7 +134,7 @@ fn bytes_from(log: &PartitionLog, from: Offset) -> Vec<u8> {
     out
 }
 
-/// Headers of the batches in `bytes`; checks that each is whole.
+/// Parses the headers of the batches in `bytes` and verifies their checksums.
 fn headers(bytes: &[u8]) -> Vec<BatchHeader> {
     let mut rest = bytes;
     let mut headers = Vec::new();
@@ -147,7 +148,7 @@ fn headers(bytes: &[u8]) -> Vec<BatchHeader> {
     headers
 }
 
-/// What two replicas must agree on.
+/// The state that two replicas must agree on.
 fn state_of(log: &PartitionLog) -> impl PartialEq + std::fmt::Debug + use<> {
     let (start, end) = (log.log_start_offset(), log.log_end_offset());
     (
