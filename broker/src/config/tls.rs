@@ -1,4 +1,5 @@
-//! What a listener with TLS shows and asks, by Kafka's `ssl.…` settings: its own, or the broker's.
+//! TLS settings of a listener, from Kafka's `ssl.…` settings. Per-listener values override the
+//! broker's.
 
 use super::per_listener::{Effective, HTTP, PEERS};
 use super::table::broker_name;
@@ -29,7 +30,7 @@ const TRUSTSTORE: StoreNames = StoreNames {
     kind: broker_name("ssl.truststore.type"),
 };
 
-/// The settings of one store.
+/// The setting names of a keystore or truststore.
 struct StoreNames {
     location: &'static str,
     texts: &'static [&'static str],
@@ -37,20 +38,20 @@ struct StoreNames {
     kind: &'static str,
 }
 
-/// Settings of one listener.
+/// The TLS settings of one listener.
 #[derive(Debug, Clone)]
 pub struct TlsSettings {
     pub keystore: StoreSettings,
-    /// `None`: the same as the keystore.
+    /// `None` means the keystore password.
     pub key_password: Option<Secret>,
-    /// `None`: nobody is asked for a certificate.
+    /// `None` if client certificates are not requested.
     pub clients: Option<ClientCertificates>,
     pub versions: Vec<Version>,
-    /// None: all there are.
+    /// Empty means all supported suites.
     pub cipher_suites: Vec<String>,
-    /// Whether a new certificate may lack hosts of the one in use.
+    /// Whether a new certificate may lack host names of the current one.
     pub allows_san_changes: bool,
-    /// The hosts by which this port is known to be reached.
+    /// The host names under which this port is known to be reached.
     pub hosts: Vec<String>,
     /// The broker's configuration file, in which passwords may be changed while the broker runs.
     pub config_file: Option<PathBuf>,
@@ -104,7 +105,7 @@ pub fn alter_remedy(name: &str) -> Option<String> {
     })
 }
 
-/// What clients have to show.
+/// How client certificates are verified and mapped to principals.
 #[derive(Debug, Clone)]
 pub struct ClientCertificates {
     pub truststore: StoreSettings,
@@ -112,14 +113,14 @@ pub struct ClientCertificates {
     pub rules: NameRules,
 }
 
-/// Where keys or certificates are.
+/// The location and format of a keystore or truststore.
 #[derive(Debug, Clone)]
 pub struct StoreSettings {
-    /// The setting that says so, to name it in errors.
+    /// The name of the setting that has the location, for error messages.
     pub setting: String,
     pub place: Place,
     pub kind: StoreKind,
-    /// Empty: none.
+    /// Empty if the store has no password.
     pub password: Secret,
 }
 
@@ -130,14 +131,15 @@ pub enum Place {
 }
 
 impl BrokerConfig {
-    /// What a listener that speaks TLS is to do.
+    /// The TLS settings of a client listener.
     ///
     /// # Errors
-    /// The first setting that is missing or makes no sense. Files are not looked at.
+    /// Fails on the first missing or invalid setting. The files are not read.
     pub fn tls_of(&self, listener: &str) -> Result<TlsSettings, ConfigError> {
         let of = |setting| self.of_listener(listener, setting);
         let client_auth = of(CLIENT_AUTH);
-        // As in Kafka: whoever logs in shows a certificate only where just that listener asks.
+        // As in Kafka, a SASL listener requests client certificates only if it has its own
+        // `ssl.client.auth`.
         let is_asked = client_auth.name != CLIENT_AUTH || !self.has_login(listener);
         let client_auth = client_auth.value;
         let rules = of(RULES);
@@ -149,21 +151,21 @@ impl BrokerConfig {
         )
     }
 
-    /// What the port for other brokers is to do: both sides show certificates.
+    /// The TLS settings of the peer port, where both sides present certificates.
     ///
     /// # Errors
-    /// As [`BrokerConfig::tls_of`].
+    /// See [`BrokerConfig::tls_of`].
     pub fn tls_of_peers(&self) -> Result<TlsSettings, ConfigError> {
         self.tls(PEERS, Some((true, NameRules::default())))
     }
 
-    /// What the port for HTTP is to do. Nobody has to show a certificate to ask whether the broker
-    /// is well.
+    /// The TLS settings of the HTTP port. Health checks never require a client certificate.
     ///
     /// # Errors
-    /// As [`BrokerConfig::tls_of`].
+    /// See [`BrokerConfig::tls_of`].
     pub fn tls_of_http(&self) -> Result<TlsSettings, ConfigError> {
-        // What clients of Kafka's protocol have to show says nothing of those of another.
+        // The broker-wide `ssl.client.auth` is for Kafka clients and does not apply to HTTP
+        // clients.
         let client_auth = self.own_of_listener(HTTP, CLIENT_AUTH).unwrap_or("none");
         self.tls(
             HTTP,
@@ -171,7 +173,8 @@ impl BrokerConfig {
         )
     }
 
-    /// Clients that are asked for a certificate may have to show one, and are named by rules.
+    /// `clients` is set if client certificates are requested: whether they are required, and the
+    /// principal mapping rules.
     fn tls(
         &self,
         listener: &str,
@@ -224,29 +227,30 @@ impl BrokerConfig {
         let texts: Vec<Effective<'_>> = texts.filter(|text| !text.value.is_empty()).collect();
         if kind == StoreKind::Pem && !password.value.is_empty() {
             let reason = format!(
-                "PEM has no password but that of a key, {KEY_PASSWORD}: leave this one out"
+                "a PEM store has no password, only its key does ({KEY_PASSWORD}): remove this \
+                 setting"
             );
             return Err(self.wrong(&password, reason));
         }
         let (setting, place) = match &texts[..] {
             [] if location.value.is_empty() => {
                 let reason = format!(
-                    "{listener} speaks TLS: name the file, and its format by {}",
+                    "{listener} uses TLS: specify the file here, and its format with {}",
                     names.kind
                 );
                 return Err(self.wrong(&location, reason));
             }
             [] => (location.name, Place::File(location.value.into())),
             [first, ..] if !location.value.is_empty() => {
-                let reason = format!("{} is set, too: leave one of them out", location.name);
+                let reason = format!("{} is also set: remove one of them", location.name);
                 return Err(self.wrong(first, reason));
             }
             [first, ..] if kind != StoreKind::Pem => {
-                let reason = format!("such a text is PEM: set {} to PEM", names.kind);
+                let reason = format!("an inline value must be PEM: set {} to PEM", names.kind);
                 return Err(self.wrong(first, reason));
             }
             [only] if names.texts.len() > 1 => {
-                let reason = format!("{} go together", names.texts.join(" and "));
+                let reason = format!("{} must be set together", names.texts.join(" and "));
                 return Err(self.wrong(only, reason));
             }
             [first, ..] => {
@@ -269,13 +273,16 @@ impl BrokerConfig {
         match wanted.iter().find(|suite| !known.contains(suite)) {
             None => Ok(wanted),
             Some(unknown) => {
-                let reason = format!("there is no {unknown}, only {}", known.join(", "));
+                let reason = format!(
+                    "unsupported cipher suite {unknown}, expected any of {}",
+                    known.join(", ")
+                );
                 Err(self.wrong(suites, reason))
             }
         }
     }
 
-    /// Says what is wrong with a setting, and where it stands.
+    /// The error for an invalid setting, including where the setting was made.
     pub(super) fn wrong(&self, setting: &Effective<'_>, reason: String) -> ConfigError {
         let error = invalid(&setting.name, setting.value, setting.source, reason);
         match (setting.source, self.lines.get(&setting.name)) {
@@ -291,10 +298,10 @@ fn words(list: &str) -> impl Iterator<Item = &str> {
         .filter(|word| !word.is_empty())
 }
 
-/// Checks the settings of all listeners with TLS.
+/// Validates the settings of all TLS listeners.
 ///
 /// # Errors
-/// The first that cannot be used.
+/// Fails on the first invalid setting.
 pub fn check(config: &BrokerConfig) -> Result<(), ConfigError> {
     let listeners = config.client_listeners().unwrap_or_default();
     let mut encrypted = listeners.iter().filter(|l| l.protocol.has_tls);
@@ -347,10 +354,10 @@ mod tests {
     #[test]
     fn what_cannot_be_used_is_told_with_the_remedy() {
         let cases: [(&[&str], [&str; 2]); 9] = [
-            (&[], ["ssl.keystore.location = \"\"", "SSL speaks TLS"]),
+            (&[], ["ssl.keystore.location = \"\"", "SSL uses TLS"]),
             (
                 &[KEYSTORE, "ssl.keystore.key=x", "ssl.keystore.type=PEM"],
-                ["ssl.keystore.key = \"(hidden)\"", "leave one of them out"],
+                ["ssl.keystore.key = \"(hidden)\"", "remove one of them"],
             ),
             (
                 &["ssl.keystore.key=x"],
@@ -360,7 +367,7 @@ mod tests {
                 &["ssl.keystore.key=x", "ssl.keystore.type=PEM"],
                 [
                     "ssl.keystore.key",
-                    "ssl.keystore.certificate.chain go together",
+                    "ssl.keystore.certificate.chain must be set together",
                 ],
             ),
             (
@@ -369,11 +376,11 @@ mod tests {
             ),
             (
                 &[KEYSTORE, "listener.name.other.ssl.client.auth=requested"],
-                ["ssl.truststore.location", "OTHER speaks TLS"],
+                ["ssl.truststore.location", "OTHER uses TLS"],
             ),
             (
                 &[KEYSTORE, "ssl.cipher.suites=TLS_AES_128_GCM_SHA256,TLS_MD5"],
-                ["ssl.cipher.suites", "no TLS_MD5, only TLS_"],
+                ["ssl.cipher.suites", "TLS_MD5, expected any of TLS_"],
             ),
             (
                 &[KEYSTORE, "ssl.enabled.protocols=TLSv1.1"],
@@ -385,7 +392,7 @@ mod tests {
             ),
         ];
         for (set, parts) in cases {
-            let refused = load(set).map(drop).expect_err("refused");
+            let refused = load(set).map(drop).expect_err("rejected");
             assert!(parts.iter().all(|part| refused.contains(part)), "{refused}");
         }
     }

@@ -10,7 +10,7 @@ use tidelog_replication::BrokerId;
 use tidelog_storage::compression::Compression;
 use tidelog_storage::log::LogConfig;
 
-/// What holds for one topic, by what it is for.
+/// The effective settings of one topic, in the form that the broker uses.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TopicConfig {
     pub compact: bool,
@@ -21,12 +21,12 @@ pub struct TopicConfig {
     pub log_append_time: bool,
     pub timestamp_before_max_ms: i64,
     pub timestamp_after_max_ms: i64,
-    /// The codec batches are stored in; `None`: as they come.
+    /// The codec that batches are stored with; `None` stores them as received.
     pub compression: Option<Compression>,
     pub min_insync_replicas: usize,
-    /// How long share groups wait for a record.
+    /// Delay before share groups receive a record.
     pub delay_ms: i64,
-    /// Whether share groups may write to it what they give up.
+    /// Whether share groups may use the topic as their dead-letter topic.
     pub takes_dead_letters: bool,
     pub log: LogConfig,
 }
@@ -61,7 +61,8 @@ impl From<&TopicValues> for TopicConfig {
     }
 }
 
-/// What holds by the settings of `table` where a topic or a group has none of its own.
+/// The broker's defaults for the settings in `table`, which apply to topics or groups without
+/// overrides.
 pub fn of_broker<V: Values>(
     table: &[TopicSetting],
     broker: &BrokerConfig,
@@ -102,8 +103,8 @@ pub fn effective(
     of_broker.unwrap_or_else(|| (setting.default.to_owned(), TopicSource::Default))
 }
 
-/// What somebody has given a broker setting: in its file and the like, for all brokers, and for
-/// this one. The last counts.
+/// The explicit values of a broker setting, in increasing precedence: static, dynamic for all
+/// brokers, dynamic for this broker.
 pub(super) fn layers(
     name: &str,
     broker: &BrokerConfig,
@@ -118,7 +119,7 @@ pub(super) fn layers(
     ]
 }
 
-/// What the broker's own settings say, in the unit of `name`.
+/// The value from the broker's static configuration, converted to the unit of `name`.
 fn static_value(name: &str, broker: &BrokerConfig) -> Option<String> {
     if let Some(text) = broker.given(name) {
         return Some(text.to_owned());
@@ -126,7 +127,7 @@ fn static_value(name: &str, broker: &BrokerConfig) -> Option<String> {
     let mut coarser = coarser(name).iter();
     let (text, unit_ms) = coarser.find_map(|(name, ms)| Some((broker.given(name)?, ms)))?;
     let value: i64 = text.parse().ok()?;
-    // −1 is no limit in any unit.
+    // -1 means unlimited in any unit.
     let in_ms = if value < 0 {
         value
     } else {
@@ -135,7 +136,8 @@ fn static_value(name: &str, broker: &BrokerConfig) -> Option<String> {
     Some(in_ms.to_string())
 }
 
-/// Checks explicit topic settings; the reason names the nearest right one.
+/// Validates a topic's overrides. For an unknown name, the error suggests the most similar valid
+/// name.
 pub fn check_topic_settings(settings: &BTreeMap<String, String>) -> Result<(), String> {
     for (name, value) in settings {
         let Some(setting) = topic_setting(name) else {
@@ -150,7 +152,8 @@ pub fn check_topic_settings(settings: &BTreeMap<String, String>) -> Result<(), S
     Ok(())
 }
 
-/// Whether the shortest time a record stays uncompacted is above the longest; in Kafka's words.
+/// Checks that the minimum compaction lag does not exceed the maximum. The error message is
+/// Kafka's.
 pub fn check_lags(
     own: &BTreeMap<String, String>,
     broker: &BrokerConfig,

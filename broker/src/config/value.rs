@@ -1,4 +1,4 @@
-//! The types that settings are read as.
+//! The types that settings are parsed into.
 
 use super::Secret;
 use super::connections::counts;
@@ -7,35 +7,35 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use tidelog_storage::compression::Compression;
 
-/// A type that settings are read as.
+/// A type that settings are parsed into.
 pub trait Value: Sized {
-    /// What its defaults are written as in the tables.
+    /// The type of its default values in the tables.
     type Literal;
-    /// Whose values it has room for.
+    /// The values that the type can hold.
     const TAKES: Takes;
 
     fn of(default: Self::Literal) -> Self;
 
-    /// The value that `text` stands for; `None` where it is none of this type, which no text is
-    /// that was checked by a kind that the type takes.
+    /// Parses `text`. Returns `None` if it is not a value of this type, which cannot happen for
+    /// text validated against a kind that the type can hold.
     fn read(text: &str) -> Option<Self>;
 }
 
-/// The settings of one table, each in a field of its type.
+/// The settings of one table, each in a typed field.
 pub trait Values: Default {
-    /// Reads `text` as the value of the setting `name`; false where there is none of that name, or
-    /// the text is none of its values.
+    /// Sets the setting `name` from `text`. Returns `false` if the name is unknown or the text
+    /// cannot be parsed.
     fn set(&mut self, name: &str, text: &str) -> bool;
 
-    /// As [`Values::set`], for what was checked when somebody set it: only another build can have
-    /// let in what this one cannot read.
+    /// Like [`Values::set`], for values that were validated when they were set. Only a different
+    /// version can have accepted a value that this one cannot parse.
     fn layer(&mut self, name: &str, text: &str) {
         if !self.set(name, text) {
-            tracing::warn!("{name} = {text:?} means nothing to this build, and does not count");
+            tracing::warn!("ignoring {name} = {text:?}, which this version does not support");
         }
     }
 
-    /// These, with `own` settings over them.
+    /// Applies `overrides` on top of these values.
     fn with(mut self, own: &BTreeMap<String, String>) -> Self {
         for (name, text) in own {
             self.layer(name, text);
@@ -44,7 +44,7 @@ pub trait Values: Default {
     }
 }
 
-/// Whether `text` is a value of the field, which has it then.
+/// Parses `text` into `field`, and returns whether it succeeded.
 pub fn put<T: Value>(field: &mut T, text: &str) -> bool {
     let value = T::read(text);
     let is_value = value.is_some();
@@ -54,11 +54,11 @@ pub fn put<T: Value>(field: &mut T, text: &str) -> bool {
     is_value
 }
 
-/// What a type has room for.
+/// The values that a type can hold.
 #[derive(Debug, Clone, Copy)]
 pub enum Takes {
     Bool,
-    /// Whole numbers within these bounds, both included.
+    /// Integers within these inclusive bounds.
     Whole(i128, i128),
     Fraction,
     Text,
@@ -66,8 +66,8 @@ pub enum Takes {
 }
 
 impl Takes {
-    /// Whether there is room for every value of `kind`: asked of each entry of the tables when they
-    /// are compiled.
+    /// Whether the type can hold every value of `kind`. Checked at compile time for each table
+    /// entry.
     pub const fn all_of(self, kind: Kind) -> bool {
         match (self, kind) {
             (_, Kind::Only(kind, ..)) => self.all_of(*kind),
@@ -126,7 +126,7 @@ macro_rules! whole_numbers {
 
 whole_numbers!(i16, i32, i64, u32, u64, usize);
 
-/// Kafka writes −1 for none.
+/// Kafka uses -1 for "none".
 impl Value for Option<u64> {
     type Literal = i64;
     const TAKES: Takes = Takes::Whole(-1, u64::MAX as i128);
@@ -169,7 +169,8 @@ impl Value for Secret {
     }
 }
 
-/// Types that something can be made of whatever the text is; the kind has checked it.
+/// Types that can be built from any text, which has already been validated against the setting's
+/// kind.
 macro_rules! texts {
     ($($type:ty: $read:expr;)+) => {
         $(impl Value for $type {
@@ -195,14 +196,14 @@ texts! {
     Counts: all_counts;
 }
 
-/// Numbers for addresses.
+/// Connection limits by IP address.
 pub type Counts = Vec<(IpAddr, usize)>;
 
 fn all_counts(text: &str) -> Counts {
     counts(text).flatten().collect()
 }
 
-/// What becomes of old records; neither: they stay for ever.
+/// The cleanup policy. If neither flag is set, records are kept forever.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Cleanup {
     pub compact: bool,
@@ -218,7 +219,7 @@ impl Cleanup {
     }
 }
 
-/// Whose clock a record's timestamp is.
+/// Which clock a record's timestamp comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TimestampType {
     /// The producer's.
@@ -236,7 +237,7 @@ impl TimestampType {
     }
 }
 
-/// The codec that batches are stored in; `None` for `producer`: as they come.
+/// The codec that batches are stored with; `None` for `producer`, which stores them as received.
 fn codec(name: &str) -> Option<Compression> {
     Some(match name {
         "uncompressed" => Compression::None,

@@ -1,11 +1,11 @@
-//! Turns a turn's writes into fenced record batches.
+//! Converts the writes of a turn into fenced record batches.
 
 use super::{Marker, Write, Writer};
 use bytes::Bytes;
 use tidelog_storage::batch::{BatchBuilder, TransactionMark};
 
-/// The batches of `writes`, the first of which must come at `next_offset` in `epoch`, and the
-/// offset after the last. Neighbouring plain records share a batch.
+/// Builds the batches for `writes`, fenced to start at `next_offset` in `epoch`, and returns them
+/// with the offset after the last. Adjacent non-transactional records share a batch.
 pub fn build(writes: Vec<Write>, next_offset: i64, epoch: i32, now_ms: i64) -> (Vec<Bytes>, i64) {
     let mut batches = Vec::new();
     let mut next = next_offset;

@@ -3,12 +3,12 @@
 
 use bytes::Bytes;
 
-/// A record that cannot be read.
+/// A record that cannot be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("malformed record: {0}")]
 pub struct Malformed(pub &'static str);
 
-/// Reads Kafka's primitive types; never takes memory for more than is there.
+/// Reads Kafka's primitive types. Never allocates for more data than the input contains.
 pub struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
@@ -22,7 +22,7 @@ impl<'a> Reader<'a> {
 
     fn take(&mut self, count: usize) -> Result<&'a [u8], Malformed> {
         let split = self.0.split_at_checked(count);
-        let (taken, rest) = split.ok_or(Malformed("it ends too early"))?;
+        let (taken, rest) = split.ok_or(Malformed("unexpected end of data"))?;
         self.0 = rest;
         Ok(taken)
     }
@@ -86,7 +86,7 @@ impl<'a> Reader<'a> {
 
     pub fn string(&mut self, flexible: bool) -> Result<String, Malformed> {
         let text = self.nullable_string(flexible)?;
-        text.ok_or(Malformed("null where a string is due"))
+        text.ok_or(Malformed("unexpected null string"))
     }
 
     pub fn bytes(&mut self, flexible: bool) -> Result<Bytes, Malformed> {
@@ -100,7 +100,7 @@ impl<'a> Reader<'a> {
         } else {
             i64::from(self.i32()?)
         };
-        usize::try_from(length).map_err(|_| Malformed("null where something is due"))
+        usize::try_from(length).map_err(|_| Malformed("unexpected null array or bytes"))
     }
 
     /// Reads an array; each element takes at least a byte.
@@ -116,7 +116,7 @@ impl<'a> Reader<'a> {
         (0..count).map(|_| read(self)).collect()
     }
 
-    /// An array that may be null.
+    /// Reads a nullable array.
     pub fn nullable_array_of<T>(
         &mut self,
         flexible: bool,
@@ -148,7 +148,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Skips tagged fields nobody here knows.
+    /// Skips all tagged fields.
     pub fn skip_tagged(&mut self) -> Result<(), Malformed> {
         self.tagged(|_, _| Ok(()))
     }
@@ -159,7 +159,7 @@ impl<'a> Reader<'a> {
 pub struct Writer(Vec<u8>);
 
 impl Writer {
-    /// Begins with the record's version.
+    /// Creates a writer that starts with the record's version.
     pub fn versioned(version: i16) -> Writer {
         Writer(version.to_be_bytes().to_vec())
     }
@@ -198,7 +198,7 @@ impl Writer {
         self
     }
 
-    /// Strings of requests are shorter than 32 KiB, so the fixed form holds them.
+    /// Strings in requests are shorter than 32 KiB, so they fit the fixed form.
     pub fn nullable_string(&mut self, flexible: bool, value: Option<&str>) -> &mut Self {
         match (value, flexible) {
             (None, true) => self.unsigned_varint(0),
@@ -218,7 +218,7 @@ impl Writer {
         self.count(flexible, value.len()).raw(value)
     }
 
-    /// The length of an array or of bytes.
+    /// Writes the length of an array or byte string.
     pub fn count(&mut self, flexible: bool, count: usize) -> &mut Self {
         if flexible {
             self.unsigned_varint(count as u32 + 1)
@@ -241,7 +241,7 @@ impl Writer {
         self
     }
 
-    /// No tagged fields.
+    /// Writes an empty set of tagged fields.
     pub fn no_tags(&mut self) -> &mut Self {
         self.unsigned_varint(0)
     }

@@ -1,48 +1,49 @@
-//! Coordinators: replicated state machines over the partitions of compacted internal topics.
+//! Coordinators: replicated state machines on the partitions of compacted internal topics.
 //!
-//! Consumer groups live in `__consumer_offsets`, transactions in `__transaction_state`. Whoever
-//! leads a partition of such a topic coordinates the groups (transactional ids) whose keys fall on
-//! it: its *shard*. This is the runtime all kinds of coordinators share.
+//! Consumer groups are stored in `__consumer_offsets`, transactions in `__transaction_state`. The
+//! leader of a partition of such a topic coordinates the groups or transactional ids whose keys map
+//! to that partition. The state of one partition is a *shard*. This module is the runtime that all
+//! coordinators share.
 //!
-//! **A kind of coordinator is one implementation of [`Shard`]**, a plain synchronous state machine
-//! without I/O, so that property tests and simulations run the real one. Its life:
+//! **Each kind of coordinator implements [`Shard`]**, a synchronous state machine without I/O, so
+//! that property tests and simulations run the real code. The lifecycle of a shard:
 //!
-//! 1. `task` notices that this broker leads the partition and is ready, makes an empty shard, and
-//!    `load` gives it every committed record of the partition, in order ([`Shard::replay`],
-//!    [`Shard::replay_marker`]; of a key only the last may be left, as the topic is compacted),
-//!    then calls [`Shard::loaded`]. Requests that come meanwhile wait for a moment ([`PATIENCE`]), and get
-//!    [`Unavailable::Loading`] if that is not enough.
-//! 2. Requests go through [`Coordinator::call`] into a bounded queue. In one *turn* the task takes
-//!    what is queued and gives it to [`Shard::handle`], or calls [`Shard::tick`] when
-//!    [`Shard::next_deadline`] has passed. Both change the state in memory at once, and note in
-//!    [`Effects`] what is to be written and what is to be answered. An operation may keep its
-//!    [`Token`] and be answered in a later turn (a parked JoinGroup).
-//! 3. All plain records of one turn become one record batch. Turns are pipelined: the next begins
-//!    while the batches of earlier ones are under way. *Answers leave in order, and only when
-//!    everything written before them is committed*, so nobody sees a state that could still be
-//!    lost. [`Effects::answer_as_leader`] is for reads whose staleness would matter: with nothing
-//!    under way they wait until a majority has confirmed that this broker still leads.
-//! 4. When any write fails, or leadership or its epoch changes, the whole shard is thrown away,
-//!    every caller that still waits gets [`Unavailable::NotCoordinator`] (clients look up the
-//!    coordinator and try again), and if this broker still leads it loads anew. So a shard never
-//!    undoes anything.
+//! 1. `task` notices that this broker is the partition's leader and is ready, and creates an empty
+//!    shard. `load` replays every committed record of the partition in order ([`Shard::replay`],
+//!    [`Shard::replay_marker`]; compaction may have left only the last record of a key), then calls
+//!    [`Shard::loaded`]. Requests that arrive meanwhile wait briefly ([`PATIENCE`]), and get
+//!    [`Unavailable::Loading`] if loading takes longer.
+//! 2. [`Coordinator::call`] puts requests into a bounded queue. In one *turn*, the task passes the
+//!    queued requests to [`Shard::handle`], or calls [`Shard::tick`] if [`Shard::next_deadline`]
+//!    has passed. Both update the in-memory state immediately, and add the records to write and the
+//!    responses to send to [`Effects`]. An operation may keep its [`Token`] and respond in a later
+//!    turn (a parked JoinGroup).
+//! 3. All non-transactional records of one turn form one record batch. Turns are pipelined: the
+//!    next one starts while earlier batches are in flight. *Responses are sent in order, and only
+//!    after all preceding writes are committed*, so no client sees state that could still be lost.
+//!    [`Effects::respond_as_leader`] is for reads that must not be stale: if no write is in flight,
+//!    they wait until a majority has confirmed that this broker is still the leader.
+//! 4. If a write fails, or the leader or leader epoch changes, the whole shard is discarded. Every
+//!    waiting caller gets [`Unavailable::NotCoordinator`] (clients then find the coordinator and
+//!    retry), and the shard is reloaded if this broker is still the leader. A shard therefore never
+//!    rolls anything back.
 //!
 //! Each batch is *fenced*: it takes effect only at the offset and in the leader epoch that it was
-//! made for (`Partition::propose_fenced`). So a shard's batches are in the log without a gap and
-//! without anybody else's between them, or the shard is gone. Therefore **nothing else may append
-//! to these partitions**: transaction markers for them go through the shard
+//! built for (`Partition::propose_fenced`). Either a shard's batches are contiguous in the log,
+//! with no other writer's batches between them, or the shard is discarded. Therefore **nothing else
+//! may append to these partitions**: their transaction markers go through the shard
 //! ([`Effects::write_marker`]).
 //!
-//! # How others plug in
-//! * Transactions: `impl Shard for TransactionShard`, a field `Coordinator<TransactionShard>` in
-//!   `Broker`, started in `RunningBroker::start` beside `groups`. What a shard wants done elsewhere
-//!   (markers to other brokers) it answers to itself: the handler that called it does the I/O and
-//!   calls it again.
-//! * KIP-848: in the same shard as classic groups, since both share `__consumer_offsets` and its
-//!   offsets: a module beside `group/classic`, further variants of `group::Request` and
-//!   `group::Answer`.
-//! * Committed offsets are `group/offsets.rs`, for both protocols, with the pending offsets of
-//!   transactions.
+//! # Implementations
+//! * Transactions: `impl Shard for TransactionShard`, and a `Coordinator<TransactionShard>` field
+//!   in `Broker`, started in `RunningBroker::start` next to `groups`. When a shard needs I/O
+//!   (markers on other brokers), it says so in its response: the calling handler performs the I/O
+//!   and calls the shard again.
+//! * KIP-848 groups are in the same shard as classic groups, because both share
+//!   `__consumer_offsets` and its offsets. They have a module next to `group/classic`, and their
+//!   own variants of `group::Request` and `group::Answer`.
+//! * Committed offsets of both protocols, including pending transactional offsets, are in
+//!   `group/offsets.rs`.
 
 mod batches;
 mod codec;
@@ -64,36 +65,36 @@ use bytes::Bytes;
 use std::sync::Arc;
 use tidelog_storage::batch::TransactionMark;
 
-/// Names one request until it is answered.
+/// Identifies a request until its response is sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Token(pub u64);
 
-/// What a shard may know of the world in one turn.
+/// The context available to a shard during one turn.
 #[derive(Clone, Debug)]
 pub struct Turn {
-    /// Milliseconds since 1970: for what is written down.
+    /// Wall-clock time in milliseconds since the Unix epoch, for stored timestamps.
     pub now_ms: i64,
-    /// Milliseconds of a clock that never goes back: for deadlines.
+    /// Monotonic time in milliseconds, for deadlines.
     pub clock_ms: i64,
-    /// In which this broker leads the partition.
+    /// The epoch in which this broker leads the partition.
     pub leader_epoch: i32,
     pub image: Arc<MetadataImage>,
     pub settings: Arc<Settings>,
 }
 
-/// A record of the partition, while loading.
+/// A record that is replayed while loading.
 #[derive(Debug, Clone, Copy)]
 pub struct Record<'a> {
     pub offset: i64,
     pub timestamp_ms: i64,
     pub key: &'a [u8],
-    /// `None`: a tombstone.
+    /// `None` for a tombstone.
     pub value: Option<&'a [u8]>,
-    /// Producer id and epoch of the transaction it was written in, if any.
+    /// The producer id and epoch of the transaction that wrote the record, if any.
     pub transaction: Option<(i64, i16)>,
 }
 
-/// The end of a transaction in this partition.
+/// The marker that ends a transaction in this partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Marker {
     pub producer_id: i64,
@@ -102,25 +103,25 @@ pub struct Marker {
     pub commit: bool,
 }
 
-/// One kind of coordinator: decides about requests from its state in memory, which its records can
-/// build again. See the module's text for its life.
+/// A coordinator's state machine. It handles requests from in-memory state that can be rebuilt from
+/// its records. The module documentation describes its lifecycle.
 pub trait Shard: Send + 'static {
     type Request: Send + 'static;
     type Answer: Send + 'static;
 
-    /// Takes over a committed record while loading. Keys of unknown versions or types are skipped.
+    /// Applies a committed record while loading. Keys of unknown versions or types are skipped.
     ///
     /// # Errors
-    /// When a record of a known type cannot be read: it is skipped with a log line.
+    /// Fails if a record of a known type cannot be decoded. The record is then logged and skipped.
     fn replay(&mut self, record: &Record<'_>) -> Result<(), Malformed>;
 
-    /// Takes over the end of a transaction while loading.
+    /// Applies a transaction marker while loading.
     fn replay_marker(&mut self, marker: &Marker);
 
-    /// All is replayed. Timers begin here.
+    /// Called after all records have been replayed. Timers start here.
     fn loaded(&mut self, turn: &Turn, effects: &mut Effects<Self::Answer>);
 
-    /// Decides about one request.
+    /// Handles one request.
     fn handle(
         &mut self,
         turn: &Turn,
@@ -129,14 +130,14 @@ pub trait Shard: Send + 'static {
         effects: &mut Effects<Self::Answer>,
     );
 
-    /// Does what is due at `turn.clock_ms`.
+    /// Runs the timers that are due at `turn.clock_ms`.
     fn tick(&mut self, turn: &Turn, effects: &mut Effects<Self::Answer>);
 
-    /// When (`clock_ms`) [`Shard::tick`] wants to be called next.
+    /// The time (`clock_ms`) at which [`Shard::tick`] must next be called.
     fn next_deadline(&self) -> Option<i64>;
 
-    /// Topics may have been deleted or changed: called in a turn of its own after each change of
-    /// `turn.image`, and once after loading.
+    /// Called in a separate turn after each change of `turn.image`, and once after loading, because
+    /// topics may have been deleted or changed.
     fn metadata_changed(&mut self, turn: &Turn, effects: &mut Effects<Self::Answer>);
 }
 
@@ -144,11 +145,11 @@ pub trait Shard: Send + 'static {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewRecord {
     pub key: Bytes,
-    /// `None`: a tombstone.
+    /// `None` for a tombstone.
     pub value: Option<Bytes>,
 }
 
-/// Records that become one batch.
+/// A write to the shard's partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Write {
     Record(NewRecord),
@@ -157,7 +158,7 @@ pub enum Write {
     Marker(Marker),
 }
 
-/// What a turn wants done, in order.
+/// The writes and responses that a turn produces, in order.
 #[derive(Debug)]
 pub struct Effects<A> {
     writes: Vec<Write>,
@@ -176,7 +177,7 @@ impl<A> Default for Effects<A> {
 }
 
 impl<A> Effects<A> {
-    /// Writes a record, in the same batch as the other plain records of this turn next to it.
+    /// Writes a record. Adjacent non-transactional records of a turn share a batch.
     pub fn write(&mut self, record: NewRecord) {
         self.writes.push(Write::Record(record));
     }
@@ -204,23 +205,23 @@ impl<A> Effects<A> {
         self.writes.push(Write::Marker(marker));
     }
 
-    /// Answers a request once all that is written before, in this turn too, is committed.
+    /// Sends a response once all preceding writes, including those of this turn, are committed.
     pub fn answer(&mut self, token: Token, answer: A) {
         self.answers.push((token, answer));
     }
 
-    /// As [`Effects::answer`], and never with the state of a leader that has been replaced.
+    /// Like [`Effects::respond`], but never returns the state of a deposed leader.
     pub fn answer_as_leader(&mut self, token: Token, answer: A) {
         self.confirm = true;
         self.answer(token, answer);
     }
 
-    /// What is to be written, for tests and simulations.
+    /// Takes the pending writes, for tests and simulations.
     pub fn take_writes(&mut self) -> Vec<Write> {
         std::mem::take(&mut self.writes)
     }
 
-    /// What is to be answered, for tests and simulations.
+    /// Takes the pending responses, for tests and simulations.
     pub fn take_answers(&mut self) -> Vec<(Token, A)> {
         std::mem::take(&mut self.answers)
     }

@@ -1,4 +1,4 @@
-//! Settings of topics.
+//! Topic settings.
 
 use super::entries::{settings, topic};
 use super::{
@@ -10,46 +10,47 @@ use crate::config::value::{Cleanup, TimestampType};
 use tidelog_storage::compression::Compression;
 
 settings! {
-    /// Settings of a topic: its own, and where it has none, those of its brokers.
+    /// The settings of a topic: its overrides, and the broker's defaults for the rest.
     TopicValues, TOPIC: TopicSetting = topic;
 
-    /// delete old segments, compact by key, or both; empty: records stay for ever
+    /// delete old segments, compact by key, or both; empty: records are kept forever
     cleanup_policy: Cleanup = "delete", CLEANUP, "cleanup.policy", "log.cleanup.policy";
 
-    /// accepted for compatibility: what the broker compresses has the codec's usual level
+    /// accepted for compatibility: the broker compresses at the codec's default level
     compression_gzip_level: i64 = -1, GZIP_LEVEL,
         "compression.gzip.level", "compression.gzip.level";
 
-    /// accepted for compatibility, as compression.gzip.level
+    /// accepted for compatibility; see compression.gzip.level
     compression_lz4_level: i64 = 9, LZ4_LEVEL, "compression.lz4.level", "compression.lz4.level";
 
-    /// producer: batches are kept as they come; else every batch is stored in this codec
+    /// producer: batches are stored as received; otherwise every batch is stored with this codec
     compression_type: Option<Compression> = "producer", CODECS,
         "compression.type", "compression.type";
 
-    /// accepted for compatibility, as compression.gzip.level
+    /// accepted for compatibility; see compression.gzip.level
     compression_zstd_level: i64 = 3, ZSTD_LEVEL, "compression.zstd.level", "compression.zstd.level";
 
     /// how long compaction keeps tombstones
     delete_retention_ms: i64 = 86400000, NOT_NEGATIVE,
         "delete.retention.ms", "log.cleaner.delete.retention.ms";
 
-    /// share groups may write to the topic what they give up
+    /// allows share groups to use this topic as their dead-letter topic
     errors_deadletterqueue_group_enable: bool = false, Kind::Bool,
         "errors.deadletterqueue.group.enable";
 
-    /// accepted for compatibility: files are removed at once
+    /// accepted for compatibility: files are deleted immediately
     file_delete_delay_ms: i64 = 60000, NOT_NEGATIVE,
         "file.delete.delay.ms", "log.segment.delete.delay.ms";
 
-    /// accepted for compatibility: every acknowledged record is on disk at a majority already
+    /// accepted for compatibility: every acknowledged record is already on disk on a majority of
+    /// replicas
     flush_messages: i64 = 9223372036854775807, POSITIVE,
         "flush.messages", "log.flush.interval.messages";
 
-    /// accepted for compatibility, as flush.messages
+    /// accepted for compatibility; see flush.messages
     flush_ms: i64 = 9223372036854775807, NOT_NEGATIVE, "flush.ms", "log.flush.interval.ms";
 
-    /// accepted for compatibility, as leader.replication.throttled.replicas
+    /// accepted for compatibility; see leader.replication.throttled.replicas
     follower_replication_throttled_replicas: String = "", Kind::Replicas,
         "follower.replication.throttled.replicas";
 
@@ -57,31 +58,32 @@ settings! {
     index_interval_bytes: u32 = 4096, Kind::Int(0, i32::MAX as i64),
         "index.interval.bytes", "log.index.interval.bytes";
 
-    /// accepted for compatibility: a throttle counts for every partition that moves, and for no
-    /// other
+    /// accepted for compatibility: a throttle applies to all partitions being reassigned, and to no
+    /// others
     leader_replication_throttled_replicas: String = "", Kind::Replicas,
         "leader.replication.throttled.replicas";
 
-    /// only -2, as much as retention.bytes says: there is no remote storage
+    /// only -2 (same as retention.bytes) is accepted: there is no remote storage
     local_retention_bytes: i64 = -2, ALL_LOCAL,
         "local.retention.bytes", "log.local.retention.bytes";
 
-    /// only -2, as long as retention.ms says: there is no remote storage
+    /// only -2 (same as retention.ms) is accepted: there is no remote storage
     local_retention_ms: i64 = -2, ALL_LOCAL, "local.retention.ms", "log.local.retention.ms";
 
-    /// longest a record stays uncompacted
+    /// maximum time that a record stays uncompacted
     max_compaction_lag_ms: i64 = 9223372036854775807, POSITIVE,
         "max.compaction.lag.ms", "log.cleaner.max.compaction.lag.ms";
 
-    /// only the default: single records have no limit of their own
+    /// only the default is accepted: individual records have no separate size limit
     max_decompressed_message_bytes: i64 = 2147483639, NO_RECORD_LIMIT,
         "max.decompressed.message.bytes";
 
-    /// largest record batch
+    /// maximum size of a record batch
     max_message_bytes: usize = 1048588, Kind::Int(0, 1 << 29),
         "max.message.bytes", "message.max.bytes";
 
-    /// share groups get a record only so long after it was written; other consumers get it at once
+    /// share groups receive a record only this long after it was written; other consumers receive
+    /// it immediately
     message_delay_ms: i64 = 0, NOT_NEGATIVE, "message.delay.ms";
 
     /// how far ahead of the broker's clock a timestamp may be
@@ -92,20 +94,20 @@ settings! {
     message_timestamp_before_max_ms: i64 = 9223372036854775807, NOT_NEGATIVE,
         "message.timestamp.before.max.ms", "log.message.timestamp.before.max.ms";
 
-    /// whose clock a record's timestamp is
+    /// whether a record's timestamp is set by the producer or by the broker
     message_timestamp_type: TimestampType = "CreateTime", TIMESTAMPS,
         "message.timestamp.type", "log.message.timestamp.type";
 
-    /// share of uncompacted bytes at which compaction starts
+    /// fraction of uncompacted bytes at which compaction starts
     min_cleanable_dirty_ratio: f64 = 0.5, Kind::Double,
         "min.cleanable.dirty.ratio", "log.cleaner.min.cleanable.ratio";
 
-    /// shortest a record stays uncompacted
+    /// minimum time that a record stays uncompacted
     min_compaction_lag_ms: i64 = 0, NOT_NEGATIVE,
         "min.compaction.lag.ms", "log.cleaner.min.compaction.lag.ms";
 
-    /// acks=all is refused while fewer replicas are in sync; a majority always has every
-    /// acknowledged record
+    /// writes with acks=all are rejected while fewer replicas are in sync; a majority of replicas
+    /// always has every acknowledged record
     min_insync_replicas: usize = 1, COUNT, "min.insync.replicas", "min.insync.replicas";
 
     /// accepted for compatibility
@@ -117,36 +119,36 @@ settings! {
     /// accepted for compatibility: there is no remote storage
     remote_copy_lag_ms: i64 = 0, OR_NONE, "remote.copy.lag.ms", "log.remote.copy.lag.ms";
 
-    /// only false: there is no remote storage
+    /// only false is accepted: there is no remote storage
     remote_log_copy_disable: bool = false, NOT_REMOTE, "remote.log.copy.disable";
 
-    /// only false: there is no remote storage
+    /// only false is accepted: there is no remote storage
     remote_log_delete_on_disable: bool = false, NOT_REMOTE, "remote.log.delete.on.disable";
 
-    /// only false: there is no remote storage
+    /// only false is accepted: there is no remote storage
     remote_storage_enable: bool = false, NOT_REMOTE, "remote.storage.enable";
 
-    /// size of a partition above which its oldest segments go; -1: none
+    /// partition size above which the oldest segments are deleted; -1: no limit
     retention_bytes: i64 = -1, OR_NONE, "retention.bytes", "log.retention.bytes";
 
-    /// age at which a segment goes; -1: none
+    /// age at which a segment is deleted; -1: no limit
     retention_ms: i64 = 604800000, OR_NONE, "retention.ms", "log.retention.ms";
 
-    /// size of a segment at most; from 64 MiB on some end up to a quarter sooner, so that not all
-    /// partitions end theirs at once
+    /// maximum size of a segment; at 64 MiB and above, some segments roll up to a quarter earlier,
+    /// so that partitions do not all roll at once
     segment_bytes: u64 = 1073741824, Kind::Int(1048576, i32::MAX as i64),
         "segment.bytes", "log.segment.bytes";
 
     /// accepted for compatibility: indexes grow as needed
     segment_index_bytes: i64 = 10485760, I32, "segment.index.bytes", "log.index.size.max.bytes";
 
-    /// spread of segment.ms
+    /// maximum jitter applied to segment.ms
     segment_jitter_ms: i64 = 0, NOT_NEGATIVE, "segment.jitter.ms", "log.roll.jitter.ms";
 
-    /// age at which a new segment begins
+    /// age at which a segment is rolled
     segment_ms: i64 = 604800000, POSITIVE, "segment.ms", "log.roll.ms";
 
-    /// only false: a replica without all acknowledged records never leads
+    /// only false is accepted: a replica that lacks acknowledged records is never elected leader
     unclean_leader_election_enable: bool = false, NEVER_UNCLEAN,
         "unclean.leader.election.enable", "unclean.leader.election.enable";
 }
