@@ -1,8 +1,8 @@
-//! A replica copies what it lacks from another one.
+//! Tests a replica that copies its missing batches from another one.
 
 use super::*;
 
-/// A log with producers, epochs and several segments that starts at `start`.
+/// A log that starts at `start` and has producers, epochs and several segments.
 fn source(dir: &Path, start: Offset) -> PartitionLog {
     let log = open(dir, None);
     for i in 0..30 {
@@ -13,7 +13,7 @@ fn source(dir: &Path, start: Offset) -> PartitionLog {
     log
 }
 
-/// Copies as a peer does, `piece` bytes at a time.
+/// Copies like a peer, `chunk_bytes` at a time.
 pub(super) fn copy(
     from: &PartitionLog,
     to: &PartitionLog,
@@ -31,7 +31,8 @@ pub(super) fn copy(
     Ok(())
 }
 
-/// Batches as they are read; a copy need not have those below the log start's own batch.
+/// Compares the readable batches. A copy need not have those before the batch that holds the log
+/// start offset.
 fn assert_same(one: &PartitionLog, two: &PartitionLog) {
     assert_eq!(state_of(one), state_of(two));
     let (start, end) = (one.log_start_offset(), one.log_end_offset());
@@ -39,7 +40,10 @@ fn assert_same(one: &PartitionLog, two: &PartitionLog) {
         assert_eq!(one.epoch_at(offset), two.epoch_at(offset), "{offset}");
     }
     for timestamp in 0..310 {
-        let found = |log: &PartitionLog| log.offset_for_timestamp(timestamp).expect("a look");
+        let found = |log: &PartitionLog| {
+            log.offset_for_timestamp(timestamp)
+                .expect("timestamp lookup")
+        };
         assert_eq!(found(one), found(two), "{timestamp}");
     }
 }
@@ -52,7 +56,7 @@ fn an_empty_replica_becomes_the_same() {
         let to = open(dirs.1.path(), None);
         copy(&from, &to, piece).expect("copied");
         assert_same(&from, &to);
-        // Both go on alike, duplicates included.
+        // Both logs handle further appends alike, including duplicates.
         for (producer, sequence) in [(1, 21), (1, 18), (0, 24), (9, 0)] {
             let sample = Sample::of(3, 10, 300).by_producer(producer, 0, sequence);
             assert_eq!(append(&from, &sample, 9), append(&to, &sample, 9));
@@ -105,7 +109,7 @@ fn known_batches_are_skipped_and_wrong_ones_refused() {
         assert_eq!((to.log_end_offset(), to.size_bytes()), before);
     };
     let next = &all[five + sizes[5]..];
-    // Cut, damaged, and with a hole.
+    // Truncated, corrupt and with a gap.
     refused(&next[..sizes[6] - 1]);
     refused(&next[..10]);
     let mut damaged = next.to_vec();
@@ -122,7 +126,7 @@ fn known_batches_are_skipped_and_wrong_ones_refused() {
     assert!(matches!(late, Err(StorageError::Corrupt { .. })));
 }
 
-/// The journal's checkpoint still describes the log from before the copy began.
+/// The journal's checkpoint still describes the log from before the catch-up.
 #[test]
 fn a_crash_at_any_batch_of_a_copy_leaves_a_log_that_opens() {
     let dir = scratch();
@@ -143,7 +147,8 @@ fn a_crash_at_any_batch_of_a_copy_leaves_a_log_that_opens() {
             to.append_copied(&read.slices.concat()).expect("copied");
             next = to.log_end_offset();
         }
-        // The journal may take a checkpoint at any moment: it stands for what was there before.
+        // The journal may take a checkpoint at any time. It records the state from before the
+        // catch-up.
         let checkpoint = if copied % 2 == 0 {
             checkpoint
         } else {

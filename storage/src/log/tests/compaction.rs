@@ -1,4 +1,4 @@
-//! Compaction against a model that knows every record by heart.
+//! Tests compaction against a model that keeps every record.
 
 use super::*;
 use crate::batch::for_each_record;
@@ -62,7 +62,7 @@ pub(super) fn compact_at(log: &PartitionLog, now_ms: i64, memory_bytes: usize) -
     .expect("compacted")
 }
 
-/// One record a batch: its key, and whether it deletes.
+/// A batch of one record for `key`, a tombstone if `value` is `None`.
 fn update(key: u8, value: Option<usize>, timestamp: i64) -> Sample {
     Sample {
         records: vec![(
@@ -109,7 +109,7 @@ fn the_last_record_of_each_key_stays_where_it_was() {
         compact_at(&log, 5_000, 1 << 20),
         CompactionReport::default()
     );
-    // Small segments become one with the next round.
+    // The next round merges small segments.
     let segments = log.segments().len();
     for i in 0..10 {
         append(&log, &update(1, Some(i), 9_000), 1);
@@ -141,7 +141,7 @@ fn tombstones_stay_for_their_time_and_go_without_new_records() {
         .iter()
         .find_map(BatchHeader::delete_horizon_ms);
     assert_eq!(horizon, Some(10_000 + RETENTION_MS));
-    // Timestamps are what they were.
+    // Timestamps are preserved.
     assert!(
         records(&log)
             .values()
@@ -152,7 +152,7 @@ fn tombstones_stay_for_their_time_and_go_without_new_records() {
     assert!(!due(10_000 + RETENTION_MS - 1));
     compact_at(&log, 10_000 + RETENTION_MS - 1, 1 << 20);
     assert_eq!(tombstones(&log), 10);
-    // After a restart, too.
+    // The horizon survives a restart.
     let checkpoint = flush(&log);
     drop(log);
     let log = open_compacted(dir.path(), Some(&checkpoint));
@@ -209,7 +209,7 @@ fn lags_are_respected() {
     assert!(!log.compaction_need(5_900).expect("dirty").is_due);
     assert!(
         log.compaction_need(6_100).expect("dirty").is_due,
-        "for too long"
+        "the maximum lag is exceeded"
     );
 }
 
@@ -248,7 +248,7 @@ fn readers_keep_the_segments_they_have() {
         .expect("a read")
         .slices;
     compact_at(&log, 2_000, 1 << 20);
-    // Segments a reader got before, read from now on.
+    // Read the segments that a reader obtained before the compaction.
     let mut again = Vec::new();
     for segment in &old {
         segment.close_file();
@@ -269,18 +269,18 @@ fn damage_stops_compaction_and_is_told_of() {
     let third = log.segments().remove(2);
     let mut bytes = std::fs::read(&third.path).expect("a segment");
     bytes[90] ^= 1;
-    std::fs::write(&third.path, &bytes).expect("damaged");
+    std::fs::write(&third.path, &bytes).expect("corrupt the segment");
     let files = log.segments();
     let report = compact_at(&log, 2_000, 1 << 20);
     assert_eq!(report.damaged_at, Some(third.base_offset));
     assert_eq!(log.segments(), files);
     bytes[90] ^= 1;
-    std::fs::write(&third.path, &bytes).expect("mended");
+    std::fs::write(&third.path, &bytes).expect("restore the segment");
     assert_eq!(compact_at(&log, 2_000, 1 << 20).damaged_at, None);
     assert!(log.size_bytes() < files.iter().map(|s| s.bytes).sum());
 }
 
-/// A batch as the model knows it.
+/// A batch in the model.
 #[derive(Debug, Clone)]
 struct ModelBatch {
     base: Offset,
@@ -318,7 +318,7 @@ impl Model {
         all.filter(|(offset, _)| *offset >= self.start).collect()
     }
 
-    /// Reads begin with the batch that holds the log start.
+    /// Filters out records below the log start offset, which a read of the first batch may include.
     fn visible(&self, found: BTreeMap<Offset, Contents>) -> BTreeMap<Offset, Contents> {
         found
             .into_iter()
@@ -335,14 +335,14 @@ enum Step {
         keys: usize,
     },
     Checkpoint,
-    /// The segment being written ends before the next one has anything, as by its age.
+    /// Rolls the active segment while the next one is still empty, as `segment.ms` does.
     Close,
     Crash,
-    /// Per mille of the log.
+    /// Advances the log start offset by this many thousandths of the log.
     Start(u16),
     /// A new replica copies everything.
     Copy,
-    /// A replica that is behind copies what it lacks.
+    /// A lagging replica copies its missing batches.
     Follow,
     FollowerCompact,
 }
@@ -363,7 +363,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// A log, what it should hold, and what the journal would bring back.
+/// A log, its expected contents and the state that the journal would recover.
 struct Run {
     dir: TempDir,
     log: PartitionLog,
@@ -373,7 +373,7 @@ struct Run {
     start_at_checkpoint: Offset,
     now_ms: i64,
     sequences: HashMap<i64, i32>,
-    /// All there ever was.
+    /// Every record ever appended.
     history: BTreeMap<Offset, Contents>,
     follower: PartitionLog,
     _follower_dir: TempDir,
@@ -493,7 +493,7 @@ impl Run {
         assert_eq!(found, self.model.records());
     }
 
-    /// Compacts, and gives back what crashes on the way would have left.
+    /// Compacts, and returns the directory images that crashes along the way would have left.
     fn compact_watched(&mut self, memory_bytes: usize) -> Vec<TempDir> {
         let images = Rc::new(RefCell::new(Vec::new()));
         let (dir, kept) = (self.dir.path().to_owned(), images.clone());
@@ -510,8 +510,8 @@ impl Run {
         images.take()
     }
 
-    /// Each image opens, holds at least what is to be left and at most what was there, and is
-    /// compacted to the same in the end.
+    /// Checks that each image opens, holds at least the surviving records and at most the original
+    /// ones, and compacts to the same result.
     fn check_images(&self, images: Vec<TempDir>, before: &BTreeMap<Offset, Contents>) {
         let after = self.model.records();
         for image in images.into_iter().step_by(3) {
@@ -525,7 +525,7 @@ impl Run {
         }
     }
 
-    /// A new replica copies the log, piece by piece, and holds the same records.
+    /// A new replica copies the log in chunks and ends up with the same records.
     fn copy(&self) {
         let dir = scratch();
         let to = open_compacted(dir.path(), None);
@@ -538,7 +538,7 @@ impl Run {
         assert_eq!(self.model.visible(records(&to)), self.model.records());
     }
 
-    /// Whatever the two have compacted so far, they agree about each record and about each key.
+    /// However far each replica has compacted, they agree on every record and every key.
     fn follow(&mut self) {
         copy(&self.log, &self.follower, 300);
         let found = self.model.visible(records(&self.follower));
@@ -546,7 +546,7 @@ impl Run {
         assert_eq!(last_of_keys(&found), last_of_keys(&self.model.records()));
     }
 
-    /// Every offset can be read from, and every timestamp be looked up.
+    /// Every offset can be read and every timestamp looked up.
     fn check_lookups(&self) {
         let all = self.model.records();
         let (start, end) = (self.log.log_start_offset(), self.log.log_end_offset());
@@ -561,12 +561,18 @@ impl Run {
             );
         }
         for timestamp in (9_990..self.now_ms + 3).step_by(7) {
-            let found = self.log.offset_for_timestamp(timestamp).expect("a look");
+            let found = self
+                .log
+                .offset_for_timestamp(timestamp)
+                .expect("timestamp lookup");
             let expected = all.iter().find(|(_, r)| r.0 >= timestamp);
             assert_eq!(found.map(|f| (f.1, f.0)), expected.map(|(o, r)| (*o, r.0)));
         }
         let max = all.values().map(|r| r.0).max();
-        let found = self.log.offset_of_max_timestamp().expect("a look");
+        let found = self
+            .log
+            .offset_of_max_timestamp()
+            .expect("timestamp lookup");
         assert_eq!(found.map(|f| f.0), max);
     }
 }
@@ -583,7 +589,7 @@ pub(super) fn last_of_keys(records: &BTreeMap<Offset, Contents>) -> BTreeMap<Vec
     last
 }
 
-/// What a replica has in a range of offsets, with some more.
+/// A replica's batches for a range of offsets, possibly with some beyond it.
 fn foreign(from: &PartitionLog, range: std::ops::Range<Offset>) -> Vec<u8> {
     let mut out = Vec::new();
     let mut next = range.start.max(from.log_start_offset());
@@ -595,7 +601,7 @@ fn foreign(from: &PartitionLog, range: std::ops::Range<Offset>) -> Vec<u8> {
     out
 }
 
-/// Copies as a peer does.
+/// Copies like a peer.
 pub(super) fn copy(from: &PartitionLog, to: &PartitionLog, piece: usize) {
     let manifest = from.manifest();
     if to.needs_refresh(&manifest).expect("a manifest") {
@@ -606,7 +612,7 @@ pub(super) fn copy(from: &PartitionLog, to: &PartitionLog, piece: usize) {
             let mut refresh = to
                 .refresh(range.start, closed_before)
                 .expect("begun")
-                .expect("there");
+                .expect("the segment exists");
             refresh.add(&foreign(from, range)).expect("added");
             to.finish_refresh(refresh).expect("refreshed");
         }
@@ -647,8 +653,8 @@ proptest! {
     }
 }
 
-/// Nothing is appended after the last segment has ended and is compacted. Found by the simulation
-/// of brokers, seeds 3158 and 3196.
+/// Nothing is appended after the last segment is rolled and compacted. Found by the broker
+/// simulation, seeds 3158 and 3196.
 #[test]
 fn a_compacted_log_at_rest_is_readable_after_any_number_of_starts() {
     let dir = scratch();
@@ -672,7 +678,7 @@ fn a_compacted_log_at_rest_is_readable_after_any_number_of_starts() {
         assert_eq!(log.active_base_offset(), end);
         checkpoint = flush(&log);
     }
-    // Earlier versions took the closed segment for the one being written.
+    // Checkpoints of earlier versions list the closed segment as active.
     let mut state =
         crate::log::checkpoint::LogState::read(&checkpoint, dir.path()).expect("a state");
     let file = std::fs::metadata(dir.path().join("00000000000000000000.log"));
@@ -711,8 +717,8 @@ fn what_a_gone_tombstone_deleted_is_gone_on_a_replica_that_was_away() {
     assert_eq!(follower.gone_below(), log.gone_below());
 }
 
-/// A replica that has compacted gives damaged records back to one that has not, and the other way
-/// round, in closed segments and in the one being written.
+/// A compacted replica repairs an uncompacted one and vice versa, in closed segments and in the
+/// active one.
 #[test]
 fn damage_is_mended_from_a_replica_that_has_compacted_otherwise() {
     for here_first in [false, true] {
@@ -738,7 +744,7 @@ fn damage_is_mended_from_a_replica_that_has_compacted_otherwise() {
             super::mend::damage(&logs.0, offset, 70);
             assert!(logs.0.read(offset, Offset::MAX, 1 << 20, true).is_err());
 
-            let stretch = logs.0.stretch_of(offset).expect("a stretch");
+            let stretch = logs.0.stretch_of(offset).expect("a byte range");
             let bytes = foreign(&logs.1, stretch.from..stretch.until);
             logs.0.close_segment_of(offset);
             let closed_before = logs.0.active_base_offset();
@@ -749,7 +755,7 @@ fn damage_is_mended_from_a_replica_that_has_compacted_otherwise() {
             };
             logs.0
                 .splice(&stretch, closed_before, batches)
-                .expect("mended");
+                .expect("repair the segment");
             assert_eq!(last_of_keys(&records(&logs.0)), expected);
             assert!(logs.0.read(offset, Offset::MAX, 1 << 20, true).is_ok());
             let missed = ForeignBatches {

@@ -1,5 +1,5 @@
-//! Compaction with transactions: a reader of committed records sees the last committed value of
-//! each key, whatever has been compacted, copied or interrupted.
+//! Tests compaction with transactions. A `read_committed` consumer must see the last committed
+//! value of each key, despite compaction, catch-up and crashes.
 
 use super::compaction::{Contents, compact_at, copy, last_of_keys, open_compacted};
 use super::*;
@@ -15,12 +15,12 @@ const TRANSACTIONAL: i16 = 0x10;
 
 #[derive(Debug, Clone)]
 enum Step {
-    /// Producer, and its records: key and whether it deletes.
+    /// A producer and its records, each a key and whether it is a tombstone.
     Send(i64, Vec<(u8, bool)>),
-    /// Producer, and whether it commits.
+    /// A producer and whether it commits.
     End(i64, bool),
     Plain(u8),
-    /// What time has passed.
+    /// Compacts after this many milliseconds.
     Compact(i64),
     Crash,
     Follow,
@@ -40,7 +40,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// All a client is to see: committed records below the last stable offset, as it finds them out.
+/// The committed records below the last stable offset, determined as a client would.
 fn committed(log: &PartitionLog) -> BTreeMap<Offset, Contents> {
     let stable = log.last_stable_offset();
     let mut aborted = log.aborted_transactions(0, stable).expect("an index");

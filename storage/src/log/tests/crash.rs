@@ -1,11 +1,11 @@
-//! After a crash a log opens at its checkpoint, whatever became of the files since.
+//! After a crash, a log opens at its checkpoint regardless of later changes to its files.
 
 use super::*;
 use std::path::PathBuf;
 
 pub(super) fn copy_dir(from: &Path) -> TempDir {
     let to = scratch();
-    for entry in std::fs::read_dir(from).expect("the folder") {
+    for entry in std::fs::read_dir(from).expect("list the directory") {
         let path = entry.expect("an entry").path();
         std::fs::copy(&path, to.path().join(path.file_name().expect("a name"))).expect("a copy");
     }
@@ -21,7 +21,7 @@ fn sample(i: i64) -> Sample {
     .by_producer(i % 3, 0, (i / 3) as i32 * 5)
 }
 
-/// Batches whose producers' sequences fit.
+/// Batches with consecutive sequences for each producer.
 fn batches(count: usize) -> Vec<(Bytes, LeaderEpoch)> {
     let mut next = [0; 3];
     (0..count as i64)
@@ -38,14 +38,15 @@ fn batches(count: usize) -> Vec<(Bytes, LeaderEpoch)> {
 struct Crashed {
     dir: TempDir,
     checkpoint: Vec<u8>,
-    /// Segment that was written at the checkpoint, and its length then and at the crash.
+    /// The active segment at the checkpoint. `synced` is its length then, and `bytes` its contents
+    /// at the crash.
     active: PathBuf,
     synced: usize,
     bytes: Vec<u8>,
     rest: Vec<(Bytes, LeaderEpoch)>,
 }
 
-/// A log with a checkpoint in the middle of a segment, and `after` batches after it.
+/// A log with a checkpoint in the middle of a segment, followed by `after` batches.
 fn crashed(after: usize) -> (Crashed, PartitionLog) {
     let dir = scratch();
     let log = open(dir.path(), None);
@@ -76,7 +77,11 @@ fn crashed(after: usize) -> (Crashed, PartitionLog) {
 
 fn lookups(log: &PartitionLog) -> Vec<Option<Offset>> {
     (990..1_520)
-        .map(|t| log.offset_for_timestamp(t).expect("a look").map(|f| f.1))
+        .map(|t| {
+            log.offset_for_timestamp(t)
+                .expect("timestamp lookup")
+                .map(|f| f.1)
+        })
         .collect()
 }
 
@@ -85,7 +90,7 @@ fn cut_anywhere_after_the_checkpoint_replay_gives_the_same() {
     let (crashed, log) = crashed(3);
     assert!(crashed.bytes.len() > crashed.synced);
     let (expected, times) = (state_of(&log), lookups(&log));
-    // With and without the indexes of the time after the checkpoint.
+    // With and without index entries written after the checkpoint.
     for flushed_again in [false, true] {
         if flushed_again {
             flush(&log);
@@ -94,7 +99,7 @@ fn cut_anywhere_after_the_checkpoint_replay_gives_the_same() {
             let copy = copy_dir(crashed.dir.path());
             let path = copy.path().join(&crashed.active);
             let mut bytes = crashed.bytes[..cut].to_vec();
-            // Some file systems leave zeros, or what another file held.
+            // Some file systems leave zeros or stale data from another file.
             if cut % 3 == 1 {
                 bytes.resize(crashed.bytes.len(), cut as u8);
             }
@@ -117,7 +122,7 @@ fn later_segments_are_not_trusted() {
     drop(log);
     for flushed in [false, true] {
         let copy = copy_dir(crashed.dir.path());
-        for entry in std::fs::read_dir(copy.path()).expect("the folder") {
+        for entry in std::fs::read_dir(copy.path()).expect("list the directory") {
             let path = entry.expect("an entry").path();
             let later = path.file_name() > Some(crashed.active.as_os_str());
             if flushed && later && path.extension().is_some_and(|e| e == "log") {
@@ -169,7 +174,7 @@ fn any_loss_of_indexes_is_made_good() {
     }
 }
 
-/// Nothing protects an index: it is not believed where the batches say otherwise.
+/// An index has no checksum, so the batches take precedence over it.
 #[test]
 fn an_index_that_leads_astray_is_made_again() {
     let (crashed, log) = crashed(40);
@@ -182,7 +187,7 @@ fn an_index_that_leads_astray_is_made_again() {
                 let copy = copy_dir(crashed.dir.path());
                 let mut damaged = bytes.clone();
                 damaged[at] ^= flipped;
-                std::fs::write(copy.path().join(&name), &damaged).expect("damaged");
+                std::fs::write(copy.path().join(&name), &damaged).expect("corrupt the index");
                 let log = open(copy.path(), Some(&checkpoint));
                 for from in 0..end {
                     let read = log.read(from, Offset::MAX, 1 << 20, true);
@@ -197,7 +202,7 @@ fn an_index_that_leads_astray_is_made_again() {
 }
 
 fn files_with(dir: &Path, ending: &str) -> Vec<std::ffi::OsString> {
-    let entries = std::fs::read_dir(dir).expect("the folder");
+    let entries = std::fs::read_dir(dir).expect("list the directory");
     entries
         .map(|e| e.expect("an entry").file_name())
         .filter(|name| name.to_string_lossy().ends_with(ending))
@@ -224,7 +229,10 @@ fn missing_synced_bytes_are_an_error() {
     std::fs::remove_file(copy.path().join("00000000000000000000.log")).expect("removed");
     corrupt(copy.path());
     let newer = open_with(crashed.dir.path(), small(), Some(b"\x08\x02"));
-    let message = newer.map(|_| ()).expect_err("not known").to_string();
+    let message = newer
+        .map(|_| ())
+        .expect_err("an unknown version")
+        .to_string();
     assert!(
         message.contains("log state version 2 is not known"),
         "{message}"
@@ -238,7 +246,7 @@ fn missing_synced_bytes_are_an_error() {
     }
 }
 
-/// A closed segment that lost its end must not be read as if nothing had been there.
+/// A closed segment that lost its tail must not be read as if those batches had never existed.
 #[test]
 fn a_closed_segment_without_its_end_is_an_error() {
     let (crashed, log) = crashed(3);
@@ -278,7 +286,7 @@ fn each_flush_is_a_point_to_return_to() {
     let all = batches(60);
     for part in all.chunks(7) {
         append_all(&log, part);
-        // Taken now, finished after more has been written.
+        // Take the ticket now and finish it after more has been written.
         points.push((state_of(&log), log.begin_flush().expect("a ticket")));
         append(&log, &Sample::default(), 9);
     }
@@ -290,7 +298,8 @@ fn each_flush_is_a_point_to_return_to() {
     }
 }
 
-/// Flipped bits are not a lost end: such a log opens, refuses the damaged records, and is mended.
+/// Bit flips differ from a lost tail: the log opens, fails reads of the corrupt records and can be
+/// repaired.
 #[test]
 fn damage_at_the_end_of_a_segment_is_mended_after_a_start() {
     let (crashed, log) = crashed(0);
@@ -299,11 +308,11 @@ fn damage_at_the_end_of_a_segment_is_mended_after_a_start() {
     let peer = at_checkpoint(crashed.dir.path()).expect("the log");
     let (end, whole) = (peer.log_end_offset(), bytes_from(&peer, 0));
     let segments = peer.segments();
-    // A closed one, and the one that was written.
+    // A closed segment and the active one.
     for segment in [&segments[1], &segments[segments.len() - 1]] {
         let name = segment.path.file_name().expect("a name");
         let bytes = std::fs::read(&segment.path).expect("the segment");
-        // Nothing protects a batch's leader epoch, here as in Kafka.
+        // As in Kafka, no checksum covers a batch's leader epoch.
         let mut epochs = Vec::new();
         let mut begins = 0;
         for header in headers(&bytes) {
@@ -314,7 +323,7 @@ fn damage_at_the_end_of_a_segment_is_mended_after_a_start() {
             let copy = copy_dir(crashed.dir.path());
             let mut damaged = bytes.clone();
             damaged[at] ^= 4;
-            std::fs::write(copy.path().join(name), &damaged).expect("damaged");
+            std::fs::write(copy.path().join(name), &damaged).expect("corrupt the segment");
             if at % 2 == 0 {
                 let index = Path::new(name).with_extension("index");
                 let _ = std::fs::remove_file(copy.path().join(index));
@@ -327,9 +336,9 @@ fn damage_at_the_end_of_a_segment_is_mended_after_a_start() {
                 match log.read(next, Offset::MAX, 1 << 20, true) {
                     Ok(read) => next = read.next_offset,
                     Err(StorageError::Corrupt { .. }) => {
-                        let stretch = log.stretch_of(next).expect("a stretch");
+                        let stretch = log.stretch_of(next).expect("a byte range");
                         let batches = super::mend::copy(&peer, &stretch);
-                        log.mend(&stretch, &batches).expect("mended");
+                        log.mend(&stretch, &batches).expect("repair the range");
                     }
                     Err(error) => panic!("byte {at} of {name:?}: {error}"),
                 }

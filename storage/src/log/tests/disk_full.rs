@@ -1,4 +1,5 @@
-//! On a full disk nothing half-done becomes visible, readers go on, and the same call works later.
+//! On a full disk, no partial write becomes visible, reads continue, and the failed call succeeds
+//! later.
 
 use super::*;
 use crate::test_disk::SmallDisk;
@@ -14,7 +15,7 @@ fn batch(i: i32, bytes: usize) -> AppendBatch {
     }
 }
 
-/// Uses up the room but for less than one page.
+/// Fills the disk until less than one page is free.
 fn fill(path: &Path) {
     let mut ballast = Vec::new();
     while std::fs::write(path, &ballast).is_ok() {
@@ -35,7 +36,8 @@ fn a_full_disk_changes_nothing_and_the_same_call_works_later() {
     };
     let log = open_with(&dir, config.clone(), None).expect("opens");
     for i in 0..8 {
-        log.append(&[batch(i, 10_000)]).expect("room");
+        log.append(&[batch(i, 10_000)])
+            .expect("append with free space");
     }
     assert_eq!(log.segments().len(), 2);
     let checkpoint = flush(&log);
@@ -48,18 +50,20 @@ fn a_full_disk_changes_nothing_and_the_same_call_works_later() {
             matches!(full, Err(StorageError::DiskFull { .. })),
             "{full:?}"
         );
-        assert_eq!(state_of(&log), before, "readers see what they saw");
+        assert_eq!(state_of(&log), before, "the readable state is unchanged");
     }
-    // A duplicate needs no room.
-    let outcomes = log.append(&[batch(7, 10_000)]).expect("no room needed");
+    // A duplicate needs no space.
+    let outcomes = log
+        .append(&[batch(7, 10_000)])
+        .expect("a duplicate needs no space");
     assert!(matches!(outcomes[..], [AppendOutcome::Duplicate { .. }]));
 
-    // Half a batch at the end of a segment that is closed now is not taken for a record.
+    // A partial batch at the end of a segment that is now closed must not be read as a record.
     log.maybe_roll(i64::MAX / 2);
     std::fs::remove_file(&ballast).expect("removed");
     let outcomes = log
         .append(&[batch(8, 20_000), batch(9, 20_000)])
-        .expect("room");
+        .expect("append with free space");
     assert_eq!(outcomes, [appended(8, 8), appended(9, 9)]);
     let (after, later) = (state_of(&log), flush(&log));
     drop(log);
@@ -73,7 +77,7 @@ fn a_full_disk_changes_nothing_and_the_same_call_works_later() {
     );
 }
 
-/// Retention is what makes room, so it must not need any.
+/// Retention frees space, so it must not need any.
 #[test]
 fn the_log_start_moves_on_a_full_disk() {
     let Some(disk) = SmallDisk::new(DISK) else {
@@ -82,21 +86,23 @@ fn the_log_start_moves_on_a_full_disk() {
     let dir = disk.path().join("topic-0");
     let log = open(&dir, None);
     for i in 0..6 {
-        log.append(&[batch(i, 1_500)]).expect("room");
+        log.append(&[batch(i, 1_500)])
+            .expect("append with free space");
     }
     let checkpoint = flush(&log);
     fill(&disk.path().join("ballast"));
     assert!(log.append(&[batch(6, 20_000)]).is_err());
     log.set_log_start_offset(4).expect("moved");
     assert_eq!(log.segments()[0].base_offset, 4);
-    log.append(&[batch(6, 1_500)]).expect("there is room again");
+    log.append(&[batch(6, 1_500)])
+        .expect("append after freeing space");
     drop(log);
     let log = open(&dir, Some(&checkpoint));
     assert_eq!((log.log_start_offset(), log.log_end_offset()), (4, 6));
 }
 
-/// A run that begins in a segment with room and goes on in one without: what fits is applied, the
-/// rest as if it had never been asked for.
+/// A run of batches starts in a segment that has space and continues in one that has none. The
+/// prefix that fits is applied, and the rest leaves no trace.
 #[test]
 fn a_disk_that_fills_within_a_run_applies_its_beginning() {
     let Some(disk) = SmallDisk::new(DISK) else {
@@ -110,12 +116,13 @@ fn a_disk_that_fills_within_a_run_applies_its_beginning() {
     };
     let log = open_with(&dir, config.clone(), None).expect("opens");
     for i in 0..6 {
-        log.append(&[batch(i, 10_000)]).expect("room");
+        log.append(&[batch(i, 10_000)])
+            .expect("append with free space");
     }
     fill(&ballast);
-    // The first one ends in the page that the segment has already; the second begins a new segment.
+    // The first batch fits in the segment's last allocated page. The second starts a new segment.
     let run = [batch(6, 500), batch(7, 20_000), batch(7, 20_000)];
-    let outcomes = log.append(&run).expect("room for the first");
+    let outcomes = log.append(&run).expect("the first batch fits");
     assert_eq!(outcomes, [appended(6, 6)]);
     let before = state_of(&log);
     let full = log.append(&run[1..]);
@@ -125,7 +132,7 @@ fn a_disk_that_fills_within_a_run_applies_its_beginning() {
     );
     assert_eq!(state_of(&log), before);
     std::fs::remove_file(&ballast).expect("removed");
-    let outcomes = log.append(&run[1..]).expect("room");
+    let outcomes = log.append(&run[1..]).expect("append with free space");
     let [first, AppendOutcome::Duplicate { base_offset: 7, .. }] = outcomes[..] else {
         panic!("{outcomes:?}");
     };

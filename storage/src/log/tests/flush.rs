@@ -1,9 +1,9 @@
-//! What a checkpoint does not touch.
+//! Tests which files a checkpoint writes.
 
 use super::*;
 use std::os::unix::fs::MetadataExt;
 
-/// Number of the file's inode: another one each time a file is replaced.
+/// The file's inode number, which changes whenever the file is replaced.
 fn inode(path: &Path) -> u64 {
     std::fs::metadata(path).expect("the file").ino()
 }
@@ -38,7 +38,7 @@ fn a_checkpoint_writes_only_files_that_have_something_new() {
     flush(&log);
     assert!(
         !path(index).exists() && !path(times).exists(),
-        "what is quickly read again needs none"
+        "a segment that is cheap to scan needs no index files"
     );
     for at in 100..180 {
         append(&log, &Sample::of(20, 700, at), 5);
@@ -67,7 +67,7 @@ fn epochs_are_written_when_there_is_a_new_one_unless_the_log_is_small() {
     let log = open(dir.path(), None);
     append(&log, &Sample::of(2, 700, 1), 4);
     flush(&log);
-    assert!(!path.exists(), "a small log needs none");
+    assert!(!path.exists(), "a small log needs no epoch file");
     append(&log, &Sample::of(2, 700, 2), 4);
     append(&log, &Sample::of(2, 700, 3), 4);
     flush(&log);
@@ -79,7 +79,7 @@ fn epochs_are_written_when_there_is_a_new_one_unless_the_log_is_small() {
     flush(&log);
     assert_ne!(inode(&path), first);
 
-    // What is there is kept right, however small the log is by now.
+    // An existing file is kept up to date, even if the log has become small.
     log.set_log_start_offset(log.log_end_offset())
         .expect("moved");
     append(&log, &Sample::of(2, 700, 6), 6);
@@ -108,7 +108,7 @@ fn a_small_log_has_no_file_that_only_people_read_and_a_wrong_one_is_made_right()
     assert_eq!(std::fs::read_to_string(&path).expect("the file"), text);
 }
 
-/// It is not synced: a loss of power may have taken it.
+/// The file is not synced, so a power failure may have lost it.
 #[test]
 fn a_log_that_is_opened_again_writes_its_epochs_anew() {
     let dir = scratch();
@@ -125,7 +125,7 @@ fn a_log_that_is_opened_again_writes_its_epochs_anew() {
     assert_eq!(std::fs::read(&path).expect("the file"), text);
 }
 
-/// A segment that is made where one was before a crash does not get that one's index.
+/// A new segment does not inherit the index of one that had the same base offset before a crash.
 #[test]
 fn a_new_segment_has_nothing_of_an_older_one_at_its_place() {
     let dir = scratch();
@@ -136,8 +136,8 @@ fn a_new_segment_has_nothing_of_an_older_one_at_its_place() {
     assert!(!index.exists());
 }
 
-/// Index files that do not belong to the segment must not outlive the first sync, although the
-/// segment is too short to have entries of its own.
+/// Stale index files must not survive the first sync, even if the segment is too short to have
+/// entries of its own.
 #[test]
 fn files_of_an_index_that_was_thrown_away_are_emptied() {
     let dir = scratch();

@@ -1,4 +1,4 @@
-//! Indexes of which memory keeps a part.
+//! Tests indexes that keep only a sample of their entries in memory.
 
 use super::*;
 use proptest::prelude::*;
@@ -8,7 +8,7 @@ fn opened(dir: &Path, state: Option<&[u8]>) -> PartitionLog {
     open_with(dir, LogConfig::default(), state).expect("the log opens")
 }
 
-/// Every batch gets an entry.
+/// A log in which every batch has an index entry.
 fn filled(dir: &Path, batches: i64) -> PartitionLog {
     let log = opened(dir, None);
     for at in 0..batches {
@@ -45,18 +45,18 @@ fn a_damaged_batch_takes_no_others_with_it() {
     let file = file.expect("the segment");
     for batch in [3, 100] {
         file.write_all_at(&[0xff; 30], batch * size)
-            .expect("damaged");
+            .expect("corrupt the batch");
     }
     let unread = (0..300).filter(|at| first_read(&log, *at) != Some(*at));
     assert_eq!(unread.collect::<Vec<_>>(), [3, 100]);
-    let stretch = log.stretch_of(100).expect("a stretch");
+    let stretch = log.stretch_of(100).expect("a byte range");
     assert_eq!((stretch.from, stretch.until), (100, 102));
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 8, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Beside a log that has had no checkpoint, and so has all entries in memory.
+    /// Compares with a log that has had no checkpoint and therefore has all entries in memory.
     #[test]
     fn files_and_answers_are_those_of_the_whole_index(
         steps in prop::collection::vec((100..20_000_usize, 0..50_i64, 0..40), 300..500),

@@ -1,4 +1,4 @@
-//! Looking at a segment's file from outside.
+//! Tests offline inspection of segment files.
 
 use super::crash::copy_dir;
 use super::*;
@@ -13,7 +13,7 @@ fn parts(path: &Path) -> Vec<SegmentPart> {
     std::iter::from_fn(|| reader.next_part().expect("readable")).collect()
 }
 
-/// Where the batches begin, and stretches `(from, to)` that are none.
+/// The positions of the batches, and the unreadable ranges `(from, to)`.
 fn outline(path: &Path) -> (Vec<u64>, Vec<(u64, u64)>) {
     let (mut starts, mut broken) = (Vec::new(), Vec::new());
     for part in parts(path) {
@@ -26,7 +26,7 @@ fn outline(path: &Path) -> (Vec<u64>, Vec<(u64, u64)>) {
     (starts, broken)
 }
 
-/// Two closed segments and one being written, all on disk.
+/// Two closed segments and an active one, all on disk.
 fn written() -> TempDir {
     let dir = scratch();
     let log = open(dir.path(), None);
@@ -47,7 +47,7 @@ fn written() -> TempDir {
 #[test]
 fn a_sound_folder_reads_whole_and_its_indexes_point_at_batches() {
     let dir = written();
-    let found = segments(dir.path()).expect("a folder");
+    let found = segments(dir.path()).expect("list the segments");
     assert_eq!(found.len(), 3);
     let mut next = 0;
     for (base, path) in found {
@@ -76,12 +76,12 @@ fn a_sound_folder_reads_whole_and_its_indexes_point_at_batches() {
     }
 }
 
-/// The checksum leaves out base offset and leader epoch, so a change there may go unnoticed.
-/// Everything else must not, and the batches behind the damage are found again.
+/// The checksum excludes the base offset and leader epoch, so a change there may go unnoticed. Any
+/// other change must be detected, and the following batches must be found.
 #[test]
 fn a_flipped_bit_costs_one_batch_and_no_other() {
     let dir = written();
-    let (_, path) = segments(dir.path()).expect("a folder").remove(0);
+    let (_, path) = segments(dir.path()).expect("list the segments").remove(0);
     let bytes = fs::read(&path).expect("read");
     let (starts, broken) = outline(&path);
     assert!(starts.len() >= 3 && broken.is_empty(), "{starts:?}");
@@ -91,7 +91,8 @@ fn a_flipped_bit_costs_one_batch_and_no_other() {
         damaged[at] ^= 0x10;
         fs::write(&path, &damaged).expect("written");
         let (found, broken) = outline(&path);
-        // A base offset that is ahead hides what follows, as offsets only grow.
+        // A base offset that is too high hides the following batches, because offsets only
+        // increase.
         let unprotected = at - from < 8 || (12..16).contains(&(at - from));
         if unprotected {
             continue;
@@ -105,7 +106,7 @@ fn a_flipped_bit_costs_one_batch_and_no_other() {
 #[test]
 fn a_cut_batch_is_told_and_reserved_space_is_not_damage() {
     let dir = written();
-    let (_, path) = segments(dir.path()).expect("a folder").remove(0);
+    let (_, path) = segments(dir.path()).expect("list the segments").remove(0);
     let bytes = fs::read(&path).expect("read");
     let (starts, _) = outline(&path);
     let last = *starts.last().expect("a batch");
@@ -160,13 +161,13 @@ fn aborted_transactions_are_read_and_damage_is_told() {
     for damaged in [
         good[..67].to_vec(),
         version_one,
-        // Markers below the segment, not in order, before the transaction.
+        // Markers that are below the segment, out of order, or before their transaction.
         entry(7, 3, 9),
         [entry(7, 3, 12), entry(8, 3, 12)].concat(),
         entry(7, 13, 12),
         [entry(7, 3, 12), entry(8, 16, 15)].concat(),
     ] {
         std::fs::write(&path, &damaged).expect("written");
-        aborted_transactions(&path).expect_err("damage");
+        aborted_transactions(&path).expect_err("a corrupt index");
     }
 }

@@ -22,7 +22,7 @@ fn leader_epochs_end_where_the_next_one_begins() {
     let checkpoint = flush(&log);
     let check = |log: &PartitionLog| {
         let end = |asked| log.epoch_end_offset(asked, 11);
-        // Older than everything known: where the log's first epoch begins (KIP-101).
+        // An epoch older than all known ones ends where the log's first epoch starts (KIP-101).
         assert_eq!(end(2), Some((2, 0)));
         assert_eq!(end(3), Some((3, 3)));
         assert_eq!(end(4), Some((3, 3)));
@@ -30,7 +30,7 @@ fn leader_epochs_end_where_the_next_one_begins() {
         assert_eq!(end(8), Some((5, 7)));
         assert_eq!(end(9), Some((9, 8)));
         assert_eq!(end(10), Some((9, 8)));
-        assert_eq!(end(11), Some((11, 8)), "the leader's own");
+        assert_eq!(end(11), Some((11, 8)), "the leader's current epoch");
         assert_eq!(end(12), None, "not known to this leader");
         let at: Vec<_> = (0..8).map(|o| log.epoch_at(o)).collect();
         let expected = [3, 3, 3, 5, 5, 5, 5, 9].map(Some);
@@ -52,18 +52,21 @@ fn leader_epochs_end_where_the_next_one_begins() {
 fn the_largest_timestamp_is_found_with_its_first_record() {
     let dir = scratch();
     let log = open(dir.path(), None);
-    assert_eq!(log.offset_of_max_timestamp().expect("a look"), None);
+    assert_eq!(
+        log.offset_of_max_timestamp().expect("timestamp lookup"),
+        None
+    );
     for at in [500, 900, 100, 901, 20] {
         append(&log, &Sample::of(2, 700, at), 4);
     }
     assert!(log.segments().len() > 3);
     assert_eq!(
-        log.offset_of_max_timestamp().expect("a look"),
+        log.offset_of_max_timestamp().expect("timestamp lookup"),
         Some((902, 7, 4))
     );
     log.set_log_start_offset(8).expect("moved");
     assert_eq!(
-        log.offset_of_max_timestamp().expect("a look"),
+        log.offset_of_max_timestamp().expect("timestamp lookup"),
         Some((21, 9, 4))
     );
 }
@@ -81,13 +84,19 @@ fn compressed_batches_are_looked_into() {
         );
     }
     for (timestamp, offset) in [(0, 0), (5, 5), (10, 10), (107, 17), (205, 25), (309, 39)] {
-        let found = log.offset_for_timestamp(timestamp).expect("a look");
+        let found = log
+            .offset_for_timestamp(timestamp)
+            .expect("timestamp lookup");
         assert_eq!(found.map(|f| f.1), Some(offset), "{timestamp}");
     }
-    assert_eq!(log.offset_for_timestamp(310).expect("a look"), None);
+    assert_eq!(
+        log.offset_for_timestamp(310).expect("timestamp lookup"),
+        None
+    );
 }
 
-/// Producers' records are stored without being read: those of one must not stop lookups.
+/// Records are stored without being decoded, so one producer's malformed records must not break
+/// lookups.
 #[test]
 fn records_that_cannot_be_read_count_as_their_batch() {
     let dir = scratch();
@@ -96,14 +105,14 @@ fn records_that_cannot_be_read_count_as_their_batch() {
     let odd = Sample::of(3, 10, 200).build_with_body(&[0xff; 60]);
     append_all(&log, &[(odd, 1)]);
     append(&log, &Sample::of(2, 10, 300), 1);
-    let found = |t| log.offset_for_timestamp(t).expect("a look");
+    let found = |t| log.offset_for_timestamp(t).expect("timestamp lookup");
     assert_eq!(found(101), Some((101, 1, 1)));
     assert_eq!(found(150), Some((202, 2, 1)));
     assert_eq!(found(300), Some((300, 5, 1)));
     log.set_log_start_offset(3).expect("moved");
     assert_eq!(found(150), Some((202, 3, 1)));
     assert_eq!(
-        log.offset_of_max_timestamp().expect("a look"),
+        log.offset_of_max_timestamp().expect("timestamp lookup"),
         Some((301, 6, 1))
     );
 }
@@ -127,7 +136,7 @@ proptest! {
         }
         let checkpoint = flush(&log);
         drop(log);
-        // Half of it read back, also what closed segments hold.
+        // The first half, including closed segments, is loaded from disk.
         let log = open_with(dir.path(), config, Some(&checkpoint)).expect("opens");
         for sample in &samples[half..] {
             append(&log, sample, 2);
@@ -137,10 +146,10 @@ proptest! {
             .filter(|r| r.1 >= log.log_start_offset()).collect();
         for timestamp in 0..410 {
             let expected = kept.iter().find(|r| r.0 >= timestamp).map(|r| (r.0, r.1, 2));
-            prop_assert_eq!(log.offset_for_timestamp(timestamp).expect("a look"), expected, "at {}", timestamp);
+            prop_assert_eq!(log.offset_for_timestamp(timestamp).expect("timestamp lookup"), expected, "at {}", timestamp);
         }
         let newest = kept.iter().map(|r| r.0).max();
         let expected = kept.iter().find(|r| Some(r.0) == newest).map(|r| (r.0, r.1, 2));
-        prop_assert_eq!(log.offset_of_max_timestamp().expect("a look"), expected);
+        prop_assert_eq!(log.offset_of_max_timestamp().expect("timestamp lookup"), expected);
     }
 }

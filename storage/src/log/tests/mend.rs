@@ -1,7 +1,6 @@
 use super::*;
 
-/// Flips a bit of the log file of the segment that holds `offset`, `at` bytes into its first batch
-/// from there on; the rest of the log is untouched.
+/// Flips one bit on disk, `at` bytes into the first batch that contains or follows `offset`.
 pub(super) fn damage(log: &PartitionLog, offset: Offset, at: u64) {
     use std::os::unix::fs::FileExt;
     let segment = log
@@ -24,7 +23,7 @@ pub(super) fn damage(log: &PartitionLog, offset: Offset, at: u64) {
         .expect("writable");
     let at = position + at;
     file.write_all_at(&[bytes[at as usize] ^ 4], at)
-        .expect("damaged");
+        .expect("corrupt the batch");
 }
 
 fn filled(dir: &Path) -> PartitionLog {
@@ -35,7 +34,7 @@ fn filled(dir: &Path) -> PartitionLog {
     log
 }
 
-/// The batches another replica gives for a stretch.
+/// The batches that another replica returns for `range`.
 pub(super) fn copy(from: &PartitionLog, stretch: &Stretch) -> Vec<u8> {
     let mut out = Vec::new();
     let mut next = stretch.from;
@@ -51,7 +50,7 @@ pub(super) fn copy(from: &PartitionLog, stretch: &Stretch) -> Vec<u8> {
 
 #[test]
 fn damaged_records_are_never_read_and_can_be_mended() {
-    // Base offset, length, CRC, a count, a record.
+    // Bytes of the base offset, the length, the CRC, the record count and a record.
     for at in [7, 11, 18, 60, 90] {
         for offset in [0, 1, 17, 40, 100, 119] {
             let (dir, other) = (scratch(), scratch());
@@ -63,16 +62,19 @@ fn damaged_records_are_never_read_and_can_be_mended() {
                 matches!(error, Err(StorageError::Corrupt { .. })),
                 "byte {at} of the batch of {offset}: {error:?}"
             );
-            // What lies before is still there.
+            // Earlier batches are still readable.
             let read = log.read(0, Offset::MAX, 1 << 20, true);
             assert!(offset == 0 || read.is_ok_and(|r| r.next_offset <= offset));
 
-            let stretch = log.stretch_of(offset).expect("a stretch");
+            let stretch = log.stretch_of(offset).expect("a byte range");
             let mut batches = copy(&peer, &stretch);
             batches[20] ^= 1;
-            assert!(log.mend(&stretch, &batches).is_err(), "a damaged copy");
+            assert!(
+                log.mend(&stretch, &batches).is_err(),
+                "a corrupt replacement is rejected"
+            );
             batches[20] ^= 1;
-            log.mend(&stretch, &batches).expect("mended");
+            log.mend(&stretch, &batches).expect("repair the range");
             assert_eq!(bytes_from(&log, 0), whole);
         }
     }
@@ -83,8 +85,8 @@ fn another_stretch_is_refused() {
     let dir = scratch();
     let log = filled(dir.path());
     let whole = bytes_from(&log, 0);
-    let stretch = log.stretch_of(40).expect("a stretch");
-    let other = log.stretch_of(100).expect("a stretch");
+    let stretch = log.stretch_of(40).expect("a byte range");
+    let other = log.stretch_of(100).expect("a byte range");
     assert_ne!(stretch, other);
     for batches in [&copy(&log, &other)[..], &[][..], &copy(&log, &stretch)[1..]] {
         assert!(log.mend(&stretch, batches).is_err());

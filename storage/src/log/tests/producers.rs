@@ -1,4 +1,4 @@
-//! KIP-98 against the plainest model of it.
+//! Tests idempotent producers (KIP-98) against a simple model.
 
 use super::super::ProducerExpiry;
 use super::super::ProducerRejection::{self, OutOfOrderSequence, StaleEpoch};
@@ -32,7 +32,7 @@ fn the_last_five_batches_are_recognised() {
             appended(i64::from(i) * 2, i64::from(i) * 2 + 1)
         );
     }
-    // Also after a restart.
+    // The state survives a restart.
     let checkpoint = flush(&log);
     drop(log);
     let log = open(dir.path(), Some(&checkpoint));
@@ -40,7 +40,7 @@ fn the_last_five_batches_are_recognised() {
         let base = i64::from(i) * 2;
         assert_eq!(send(&log, 2, (5, 0, i * 2)), duplicate(base, base + 1));
     }
-    // Whether earlier ones were written cannot be told.
+    // Whether earlier batches were written is no longer known.
     for got in [0, 2] {
         let gap = OutOfOrderSequence { expected: 14, got };
         assert_eq!(send(&log, 2, (5, 0, got)), rejected(gap));
@@ -53,7 +53,7 @@ fn the_last_five_batches_are_recognised() {
 fn gaps_and_old_epochs_are_refused_with_their_reason() {
     let dir = scratch();
     let log = open(dir.path(), None);
-    // Nothing is known of this producer, so it may start anywhere.
+    // An unknown producer may start at any sequence.
     assert_eq!(send(&log, 1, (5, 3, 100)), appended(0, 0));
     let gap = OutOfOrderSequence {
         expected: 101,
@@ -72,7 +72,7 @@ fn gaps_and_old_epochs_are_refused_with_their_reason() {
         send(&log, 1, (5, 3, 101)),
         rejected(StaleEpoch { current: 4, got: 3 })
     );
-    // The batches of the old epoch are not duplicates of the new one's.
+    // A batch of the new epoch is never a duplicate of one from the old epoch.
     let gap = OutOfOrderSequence {
         expected: 1,
         got: 100,
@@ -120,8 +120,7 @@ fn duplicates_keep_their_offsets_when_the_records_are_gone() {
     assert_eq!(send(&log, 2, (5, 0, 0)), duplicate(0, 1));
 }
 
-/// What a million short-lived producers cost: run with `--ignored --nocapture`.
-/// A batch must not be written before one that was refused and comes again.
+/// A batch must not be written ahead of an earlier one that was rejected and will be retried.
 #[test]
 fn a_producer_that_never_wrote_begins_at_zero_where_that_is_asked_for() {
     let late = |got| rejected(OutOfOrderSequence { expected: 0, got });
@@ -141,8 +140,8 @@ fn a_producer_that_never_wrote_begins_at_zero_where_that_is_asked_for() {
     log.expire_producers(&expiry(1_100));
     assert_eq!(log.producer_count(), 1);
 
-    // 5 is forgotten, so nothing is sure of those up to it; and so it stays after a restart, and on
-    // a replica that has the log from this one.
+    // Producer 5 has expired, so IDs up to 5 may have written before. This survives a restart and a
+    // catch-up.
     let copied = scratch();
     let copy = open(copied.path(), None);
     copy.require_first_sequences();
@@ -158,7 +157,7 @@ fn a_producer_that_never_wrote_begins_at_zero_where_that_is_asked_for() {
         assert_eq!(send(&log, 1, (7, 0, 0)), appended(7, 7));
     }
 
-    // So it is for those of whom there were too many.
+    // The same holds for producers evicted because of `keep_max`.
     let dir = scratch();
     let log = open(dir.path(), None);
     log.require_first_sequences();
@@ -175,7 +174,7 @@ fn a_producer_that_never_wrote_begins_at_zero_where_that_is_asked_for() {
 }
 
 #[test]
-#[ignore = "a measurement"]
+#[ignore = "measures memory use; run with --ignored --nocapture"]
 fn bytes_of_a_million_producers() {
     let resident = || {
         let status = std::fs::read_to_string("/proc/self/statm").expect("linux");
@@ -193,11 +192,11 @@ fn bytes_of_a_million_producers() {
         producers.appended(&header, id);
     }
     let bytes = resident() - before;
-    println!("{} bytes a producer", bytes / 1_000_000);
+    println!("{} bytes per producer", bytes / 1_000_000);
     assert!(bytes < 400_000_000);
 }
 
-/// One producer: its epoch and all batches of it, `(first, last, base offset)`.
+/// A producer's epoch and all its batches in that epoch, as `(first, last, base offset)`.
 type Known = (i16, Vec<(i32, i32, Offset)>);
 
 proptest! {

@@ -3,7 +3,7 @@ use crate::log::Slice;
 use proptest::prelude::*;
 use std::os::unix::fs::FileExt;
 
-/// Batches of 1, 2, ... records over several segments; their headers.
+/// Appends batches of 1, 2, ... records over several segments and returns their headers.
 fn filled(log: &PartitionLog) -> Vec<BatchHeader> {
     for count in 1..16 {
         append(log, &Sample::of(count, 100, 1), 1);
@@ -13,7 +13,7 @@ fn filled(log: &PartitionLog) -> Vec<BatchHeader> {
 }
 
 fn is_in_its_file(slice: &Slice) -> bool {
-    let (file, position) = slice.place().expect("a place in a file");
+    let (file, position) = slice.place().expect("a file location");
     let mut there = vec![0; slice.len()];
     file.read_exact_at(&mut there, position)
         .expect("in the file");
@@ -55,7 +55,7 @@ fn a_read_tells_whether_it_is_behind_the_last_segment() {
     let segment_of = |offset: Offset| bases.partition_point(|base| *base <= offset);
     let (end, last) = (log.log_end_offset(), bases[bases.len() - 1]);
     for offset in 0..end {
-        // What is above `upper` is not there for the reader.
+        // Data above `upper` is invisible to the reader.
         for upper in [last, end].into_iter().filter(|upper| offset < *upper) {
             let read = log.read(offset, upper, 1, true).expect("a read");
             let expected = segment_of(offset) < segment_of(upper - 1);
@@ -109,7 +109,7 @@ fn limits_hold_but_for_one_batch() {
         read(first + batches[1].size_in_bytes(), true).next_offset,
         3
     );
-    // Nothing that begins at or after `upper`.
+    // No batch that starts at or after `upper` is returned.
     let below = log.read(0, 3, 1 << 20, true).expect("a read");
     assert_eq!(below.next_offset, 3);
     assert_eq!(log.read(3, 3, 1 << 20, true).expect("a read").bytes, 0);
@@ -172,7 +172,7 @@ fn readers_see_whole_batches_while_others_are_written() {
         for _ in 0..200 {
             append(&log, &Sample::of(2, 60, 1), 1);
         }
-        reader.join().expect("the reader saw nothing wrong");
+        reader.join().expect("the reader did not panic");
     });
 }
 
@@ -203,14 +203,14 @@ proptest! {
             };
             let due: Vec<_> = all.iter().filter(|_| from < upper)
                 .skip_while(|b| b.last_offset() < from).take_while(fits).copied().collect();
-            // A read spans a few segments at most; it may be shorter, never empty or different.
+            // A read spans only a few segments, so it may return a non-empty prefix.
             prop_assert_eq!(&got[..], &due[..got.len().min(due.len())]);
             prop_assert_eq!(got.is_empty(), due.is_empty());
         }
     }
 }
 
-/// Every byte of a batch is looked at, also of one that is larger than what is copied at a time.
+/// Every byte of a batch is verified, even if the batch is larger than the copy buffer.
 #[test]
 fn a_damaged_byte_is_found_wherever_it_is() {
     let dir = scratch();
@@ -227,13 +227,14 @@ fn a_damaged_byte_is_found_wherever_it_is() {
         for place in [begin + 21, (begin + end) / 2, end - 1] {
             let mut byte = [0];
             file.read_exact_at(&mut byte, place).expect("a byte");
-            file.write_all_at(&[!byte[0]], place).expect("damaged");
+            file.write_all_at(&[!byte[0]], place)
+                .expect("corrupt a byte");
             let read = log.read(0, Offset::MAX, 1 << 20, false);
             match offset {
                 0 => assert!(matches!(read, Err(StorageError::Corrupt { .. }))),
-                _ => assert_eq!(read.expect("what comes before").next_offset, offset),
+                _ => assert_eq!(read.expect("the preceding batches").next_offset, offset),
             }
-            file.write_all_at(&byte, place).expect("mended");
+            file.write_all_at(&byte, place).expect("restore the byte");
         }
         begin = end;
     }

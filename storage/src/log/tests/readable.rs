@@ -1,4 +1,4 @@
-//! Ends are read while the log changes at the worst moment.
+//! Reads the watermarks while the log changes at the worst moment.
 
 use super::super::ReadableEnds;
 use super::transactions::{mark, send};
@@ -11,7 +11,7 @@ fn ends(high_watermark: Offset, last_stable_offset: Offset) -> ReadableEnds {
     }
 }
 
-/// Reads the ends, and does `change` after the first look at the end of the log.
+/// Reads the watermarks, running `change` after the first load of the log end offset.
 fn ends_while(log: &PartitionLog, change: impl FnOnce()) -> ReadableEnds {
     let mut change = Some(change);
     log.readable_ends_while(|| {
@@ -25,14 +25,14 @@ fn ends_while(log: &PartitionLog, change: impl FnOnce()) -> ReadableEnds {
 fn the_end_of_one_moment_never_meets_the_last_stable_offset_of_another() {
     let dir = scratch();
     let log = open(dir.path(), None);
-    // The end seen first lies within a transaction, which then goes on and is committed.
+    // The first end offset loaded lies within a transaction, which then continues and commits.
     send(&log, 1, (1, 0, 0));
     let seen = ends_while(&log, || {
         send(&log, 1, (1, 0, 1));
         mark(&log, (1, 0), true, 1, false);
     });
     assert_eq!(seen, ends(3, 3));
-    // Another one opens right where it ended.
+    // Another transaction opens right where the first one ended.
     send(&log, 1, (1, 0, 2));
     let seen = ends_while(&log, || {
         send(&log, 1, (2, 0, 0));
@@ -40,7 +40,7 @@ fn the_end_of_one_moment_never_meets_the_last_stable_offset_of_another() {
         mark(&log, (1, 0), true, 1, false);
     });
     assert_eq!(seen, ends(7, 4));
-    // And an aborted one; the other is still open.
+    // The transaction that is still open aborts.
     let seen = ends_while(&log, || {
         mark(&log, (2, 0), false, 1, false);
     });
