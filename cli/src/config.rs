@@ -1,4 +1,5 @@
-//! `tidelog config`: what a broker would run with, and why.
+//! `tidelog config`: shows a broker's effective settings and their sources, and validates
+//! configuration files.
 
 use crate::start::Settings;
 use anyhow::{Result, bail};
@@ -17,16 +18,16 @@ pub enum Config {
         after_help = "Example:\n  tidelog config show --config broker.toml --set broker.id=1"
     )]
     Show(Show),
-    /// Check files of settings, and nothing else: no environment, no broker is started. Several
-    /// files are to be the brokers of one cluster, and are compared. Of a file of Apache Kafka's it
-    /// prints what each line becomes
+    /// Validate configuration files without reading the environment or starting a broker. Several
+    /// files are checked for consistency as the brokers of one cluster. For an Apache Kafka file,
+    /// prints how each line is translated
     #[command(
         after_help = "Examples:\n  tidelog config check /etc/tidelog/broker.toml\n  \
                       tidelog config check broker-1.toml broker-2.toml broker-3.toml\n  \
                       tidelog config check /opt/kafka/config/server.properties"
     )]
     Check {
-        /// Settings of one broker each
+        /// Configuration files, one per broker
         #[arg(required = true, value_name = "FILE")]
         files: Vec<PathBuf>,
     },
@@ -36,7 +37,7 @@ pub enum Config {
 pub struct Show {
     #[command(flatten)]
     settings: Settings,
-    /// How to print
+    /// Output format
     #[arg(long, value_enum, default_value = "text")]
     output: Output,
 }
@@ -60,7 +61,7 @@ impl Config {
             Output::Json => print_json(&config, &mut out),
         };
         match printed {
-            // The reader of a pipe had enough.
+            // The reader closed the pipe.
             Err(e) if e.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),
             other => Ok(other?),
         }
@@ -68,7 +69,8 @@ impl Config {
 }
 
 /// # Errors
-/// The first file that a broker would not start with, or all that keeps them from being a cluster.
+/// Reports the first invalid file, or all inconsistencies that keep the brokers from forming a
+/// cluster.
 fn check(files: &[PathBuf]) -> Result<()> {
     let mut brokers = Vec::new();
     for file in files {
@@ -86,7 +88,7 @@ fn check(files: &[PathBuf]) -> Result<()> {
     Ok(())
 }
 
-/// What became of lines of a file of Kafka's.
+/// Prints how the lines of a Kafka properties file were translated.
 fn print_kafkas<'a>(
     lines: impl Iterator<Item = &'a Line>,
     out: &mut impl Write,
@@ -95,7 +97,7 @@ fn print_kafkas<'a>(
     if lines.peek().is_none() {
         return Ok(());
     }
-    let mut table = Table::new(["LINE", "APACHE KAFKA", "HERE"]);
+    let mut table = Table::new(["LINE", "APACHE KAFKA", "TIDELOG"]);
     for line in lines {
         let became = color::plain(&line.became.to_string());
         table.row([line.number.to_string(), line.name.clone(), became]);

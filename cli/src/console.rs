@@ -1,4 +1,4 @@
-//! What the pages of `tidelog-http` need of the broker that shows them.
+//! Adapts the broker to the interface that the console in `tidelog-http` requires.
 
 mod figures;
 
@@ -18,7 +18,7 @@ use tidelog_client::{ByteStream, Operation, ResourceKind, TopicPartition};
 use tidelog_http::figures::{Cluster, Replica, Series, TopicTraffic};
 use tidelog_http::{Caller, House, Listed, Person, routes};
 
-/// The pages of a broker.
+/// The console's routes for a broker.
 pub fn pages(front_end: FrontEnd) -> Router {
     let config = &front_end.config().fixed;
     if !config.console_enable {
@@ -30,7 +30,7 @@ pub fn pages(front_end: FrontEnd) -> Router {
     routes(Arc::new(Broker { front_end, hosts })).layer(from_fn(name_caller))
 }
 
-/// Tells pages who asks, in their own words.
+/// Passes the caller's address and TLS status to the console, in the console's own type.
 async fn name_caller(
     ConnectInfo(caller): ConnectInfo<http::Caller>,
     mut request: Request,

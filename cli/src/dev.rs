@@ -1,4 +1,4 @@
-//! `tidelog dev`: a cluster on this machine, each broker its own process.
+//! `tidelog dev`: a cluster on this machine, with one process per broker.
 
 mod member;
 mod ports;
@@ -31,32 +31,33 @@ const READY_LIMIT: Duration = Duration::from_secs(60);
                   tidelog dev --brokers 1 --temporary\n  tidelog dev --secure --data /tmp/secure"
 )]
 pub struct Dev {
-    /// How many brokers
+    /// Number of brokers
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=99))]
     brokers: u16,
-    /// Client port of the first broker; the next brokers take the next ports, and each also takes
-    /// the port 100 (other brokers) and 200 (health and metrics) above its own
+    /// Client port of the first broker; further brokers use the following ports. Each also uses its
+    /// port plus 100 for other brokers and plus 200 for health and metrics
     #[arg(long, default_value_t = 9092, value_parser = clap::value_parser!(u16).range(1..=65_000))]
     base_port: u16,
-    /// Folder of the cluster's data
+    /// Data directory of the cluster
     #[arg(long, default_value = "./tidelog-data", value_name = "DIR")]
     data: PathBuf,
-    /// For tests of other programs: take free ports, print the addresses as a line of JSON, and end
-    /// with the process that started this one, leaving no data behind
+    /// For testing other programs: use free ports, print the addresses as a line of JSON, and exit
+    /// with the parent process, leaving no data behind
     #[arg(long, conflicts_with_all = ["base_port", "data"])]
     temporary: bool,
-    /// Take nothing but TLS with a login, and write settings for clients of two users, one of whom
-    /// may do everything
+    /// Require TLS and authentication, and write client settings for two users, one of them a super
+    /// user
     #[arg(long, conflicts_with = "temporary")]
     secure: bool,
-    /// A setting for every broker; may be given several times
+    /// Setting for every broker. Can be repeated
     #[arg(long = "set", value_name = "NAME=VALUE")]
     set: Vec<String>,
 }
 
 impl Dev {
     pub fn run(self) -> Result<()> {
-        // One thread: brokers are tied to the life of the thread that starts them.
+        // Use a single thread, because the brokers' lifetime is tied to the thread that spawns
+        // them.
         tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()
@@ -81,9 +82,9 @@ impl Dev {
             let prepared = settings::prepare(&members, &self.set, Kind::Temporary)?;
             return self.run_all(&mut members, &prepared, None, stop).await;
         }
-        // Everything that can be wrong is looked at before anything is made.
+        // Validate everything before creating anything.
         let ports = ports::from(self.base_port, self.brokers)?;
-        let data = std::path::absolute(&self.data).context("the data folder's path")?;
+        let data = std::path::absolute(&self.data).context("resolve the data directory")?;
         let mut members = members(&ports, &data);
         let secure = self.secure.then(|| Secure::of(&data)).transpose()?;
         let kind = secure.as_ref().map_or(Kind::Open, Kind::Secure);
@@ -97,7 +98,7 @@ impl Dev {
         self.run_all(&mut members, &prepared, secure, stop).await
     }
 
-    /// The folder must be new, or hold a cluster of as many brokers.
+    /// The data directory must be new or hold a cluster with the same number of brokers.
     fn check_data(&self) -> Result<()> {
         refuse_kafkas(&self.data.join("1"))?;
         let held = (1..=99)
@@ -105,24 +106,26 @@ impl Dev {
             .count();
         if held != 0 && held != usize::from(self.brokers) {
             bail!(
-                "{} holds a cluster of {held} brokers: use --brokers {held}, or another --data folder",
+                "{} holds a cluster of {held} brokers: use --brokers {held}, or another --data \
+                 directory",
                 self.data.display()
             );
         }
         let shown = self.data.display();
         match (self.secure, Secure::is_in(&self.data)) {
-            // It would be open to all who can reach its ports.
+            // The cluster would be unsecured for anyone who can reach its ports.
             (false, true) => bail!("{shown} holds a secure cluster: add --secure"),
             (true, false) if held != 0 => bail!(
-                "{shown} holds a cluster without users: leave out --secure, or use another --data \
-                 folder"
+                "{shown} holds an unsecured cluster: omit --secure, or use another --data \
+                 directory"
             ),
             (true, true) if held != 0 => Secure::check_admin(&self.data),
             _ => Ok(()),
         }
     }
 
-    /// A broker that is alone can move. Several would look for each other where they were.
+    /// A single broker can change its ports. Several would try to reach each other at their old
+    /// ports.
     fn check_ports(&self, members: &[Member]) -> Result<()> {
         let [first, _, ..] = members else {
             return Ok(());
@@ -130,8 +133,8 @@ impl Dev {
         let last = first.last_peer_port().filter(|p| *p != first.ports.peer);
         match last.and_then(ports::base_of) {
             Some(base) if first.dir.join("broker.json").exists() => bail!(
-                "{} holds a cluster whose brokers look for each other at its old ports: use \
-                 --base-port {base}, or another --data folder",
+                "{} holds a cluster whose brokers expect each other at its previous ports: use \
+                 --base-port {base}, or another --data directory",
                 self.data.display()
             ),
             _ => Ok(()),
@@ -140,7 +143,7 @@ impl Dev {
 
     fn lock(&self) -> Result<File> {
         let shown = self.data.display();
-        let unusable = || format!("{shown} cannot be used, choose another --data folder");
+        let unusable = || format!("{shown} cannot be used; choose another --data directory");
         fs::create_dir_all(&self.data).with_context(unusable)?;
         let path = self.data.join("dev.lock");
         let lock = File::options()
@@ -151,13 +154,14 @@ impl Dev {
             .with_context(unusable)?;
         if flock(&lock, FlockOperation::NonBlockingLockExclusive).is_err() {
             bail!(
-                "{shown} is in use by another `tidelog dev`: stop that one, or use another --data folder"
+                "{shown} is in use by another `tidelog dev`: stop that one, or use another \
+                 --data directory"
             );
         }
         Ok(lock)
     }
 
-    /// Runs the brokers until `stop`, or until the last of them has ended.
+    /// Runs the brokers until `stop` completes or all of them have exited.
     async fn run_all(
         &self,
         members: &mut [Member],
@@ -199,7 +203,7 @@ impl Dev {
 
     fn greet(&self, members: &[Member], prepared: &Prepared, secure: Option<&Secure>) {
         let mut out = std::io::stdout().lock();
-        // Nobody may be reading; the brokers run all the same.
+        // Standard output may be closed; the brokers keep running regardless.
         let console = prepared.console.as_deref();
         let _ = if self.temporary {
             writeln!(out, "{}", addresses(members, console))
@@ -239,7 +243,7 @@ impl Dev {
         )
     }
 
-    /// Reports brokers that end, until the last one has.
+    /// Reports brokers that exit, until all have.
     async fn watch(&self, members: &mut [Member]) -> Result<()> {
         loop {
             let ended = ended_member(members).await;
@@ -249,7 +253,7 @@ impl Dev {
                 None => continue,
             };
             eprintln!(
-                "broker {} ended ({status}); to start it again: tidelog start --config {}",
+                "broker {} exited ({status}); to restart it: tidelog start --config {}",
                 member.id,
                 member.config().display()
             );
@@ -258,9 +262,11 @@ impl Dev {
                 continue;
             }
             if self.temporary {
-                bail!("all brokers have ended; the log of the last one says:\n{last_words}");
+                bail!("all brokers have exited; log of the last one:\n{last_words}");
             }
-            bail!("all brokers have ended; start again with the same --data folder to go on");
+            bail!(
+                "all brokers have exited; start again with the same --data directory to continue"
+            );
         }
     }
 }
@@ -275,7 +281,7 @@ fn bootstrap(members: &[Member]) -> String {
     all.join(",")
 }
 
-/// What a test needs to know of its cluster.
+/// The addresses and process ids that a test needs.
 fn addresses(members: &[Member], console: Option<&str>) -> Value {
     let broker = |m: &Member| {
         json!({
@@ -294,7 +300,7 @@ fn addresses(members: &[Member], console: Option<&str>) -> Value {
     })
 }
 
-/// Waits until one of the brokers has ended; which one.
+/// Waits until a broker exits and returns its index.
 async fn ended_member(members: &mut [Member]) -> usize {
     loop {
         for (index, member) in members.iter_mut().enumerate() {

@@ -1,4 +1,4 @@
-//! `tidelog txn`: transactions.
+//! `tidelog txn`: lists, describes and aborts transactions.
 
 use crate::amounts;
 use crate::output::{Table, Target};
@@ -20,30 +20,30 @@ pub struct Txn {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Show transactional ids: all, or those that every filter lets through
+    /// List transactional ids, optionally only those that match all filters
     #[command(after_help = "Examples:\n  tidelog txn list --output json\n  \
                             tidelog txn list --state Ongoing --longer-than-ms 60000")]
     List(Filters),
-    /// Show the current or last transaction of an id
+    /// Show the current or last transaction of a transactional id
     #[command(after_help = "Example:\n  tidelog txn describe transfers")]
     Describe {
-        /// What the producer calls itself
+        /// Transactional id of the producer
         transactional_id: String,
     },
-    /// Show the producers that a partition knows, and where their open transactions begin
+    /// Show the producers of a partition and the start offsets of their open transactions
     #[command(after_help = "Example:\n  tidelog txn producers --topic orders --partition 0")]
     Producers {
         #[arg(long)]
         topic: String,
-        /// The partition's number, from 0 on
+        /// Partition number, from 0
         #[arg(long, value_parser = clap::value_parser!(i32).range(0..))]
         partition: i32,
     },
     /// Abort a transaction
     ///
-    /// By its transactional id: its producer is fenced, too. By topic, partition and offset where
-    /// it begins: a hanging one, which no coordinator knows and which keeps readers of committed
-    /// records from going on; `tidelog txn producers` shows where one begins.
+    /// Given a transactional id, this also fences its producer. Given a topic, partition and start
+    /// offset, it aborts a hanging transaction, which no coordinator knows and which blocks
+    /// read_committed consumers; `tidelog txn producers` shows the start offset.
     #[command(after_help = "Examples:\n  tidelog txn abort transfers\n  \
                             tidelog txn abort --topic orders --partition 0 --start-offset 1234")]
     Abort(Abort),
@@ -51,17 +51,17 @@ enum Command {
 
 #[derive(Debug, Args)]
 struct Filters {
-    /// Empty, Ongoing, PrepareCommit, PrepareAbort, CompleteCommit or CompleteAbort; may be given
-    /// several times
+    /// Only this state: Empty, Ongoing, PrepareCommit, PrepareAbort, CompleteCommit or
+    /// CompleteAbort. Can be repeated
     #[arg(long, value_name = "STATE")]
     state: Vec<String>,
-    /// Producer id; may be given several times
+    /// Only this producer id. Can be repeated
     #[arg(long, value_name = "ID")]
     producer: Vec<i64>,
-    /// Open for longer
+    /// Only transactions open for longer than this
     #[arg(long, value_name = "MS", value_parser = amounts::milliseconds)]
     longer_than_ms: Option<u64>,
-    /// Regular expression for the whole transactional id
+    /// Regular expression that must match the whole transactional id
     #[arg(long, value_name = "REGEX")]
     pattern: Option<String>,
 }
@@ -79,15 +79,15 @@ impl Filters {
 
 #[derive(Debug, Args)]
 struct Abort {
-    /// What the producer calls itself
+    /// Transactional id of the producer
     #[arg(required_unless_present = "topic", conflicts_with = "topic")]
     transactional_id: Option<String>,
     #[arg(long, requires = "partition")]
     topic: Option<String>,
-    /// The partition's number, from 0 on
+    /// Partition number, from 0
     #[arg(long, requires = "start_offset", value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
-    /// Where the transaction begins there, as `txn producers` shows it
+    /// Start offset of the transaction, as shown by `txn producers`
     #[arg(long, requires = "topic", value_parser = clap::value_parser!(i64).range(0..))]
     start_offset: Option<i64>,
 }
@@ -124,14 +124,14 @@ impl Abort {
             } else if open {
                 writeln!(out, "aborted the transaction of {id}")?;
             } else {
-                writeln!(out, "{id} had no transaction open; its producer is fenced")?;
+                writeln!(out, "{id} had no open transaction; its producer is fenced")?;
             }
             return Ok(());
         }
         let (Some(topic), Some(partition), Some(start)) =
             (self.topic, self.partition, self.start_offset)
         else {
-            bail!("a transactional id, or --topic, --partition and --start-offset are needed");
+            bail!("specify a transactional id, or --topic, --partition and --start-offset");
         };
         let partition = TopicPartition::new(topic.as_str(), partition);
         let aborted = admin.abort_hanging(&partition, start).await;

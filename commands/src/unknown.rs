@@ -1,14 +1,14 @@
-//! What to tell whoever names a command that there is not: where it is, or which there are.
+//! Suggestions for an unknown command: where it exists, or which commands are available.
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Command, Error};
 use std::ffi::OsStr;
 
-/// More places for one word help nobody.
+/// A word with more matches than this gets no suggestion of its own.
 const SHOWN_MAX: usize = 4;
 
-/// The error of a command line, with a tip if it names an unknown command. clap knows those that are
-/// spelt alike; the tip is for others, and for what is a command elsewhere.
+/// Adds a tip to an unknown-command error. clap already suggests similar spellings; this covers
+/// other words, and commands that exist at another level.
 pub fn explain(mut error: Error, root: &Command, typed: &[impl AsRef<OsStr>]) -> Error {
     let unknown = match error.get(ContextKind::InvalidSubcommand) {
         Some(ContextValue::String(name)) if error.kind() == ErrorKind::InvalidSubcommand => {
@@ -20,10 +20,10 @@ pub fn explain(mut error: Error, root: &Command, typed: &[impl AsRef<OsStr>]) ->
     find(root, root.get_name(), &unknown, &mut elsewhere);
     let tip = if !elsewhere.is_empty() && elsewhere.len() <= SHOWN_MAX {
         error.remove(ContextKind::SuggestedSubcommand);
-        format!("there is `{}`", elsewhere.join("`, `"))
+        format!("did you mean `{}`?", elsewhere.join("`, `"))
     } else if error.get(ContextKind::SuggestedSubcommand).is_none() {
         let names = names(within(root, typed, &unknown));
-        format!("the commands here are {}", names.join(", "))
+        format!("available commands: {}", names.join(", "))
     } else {
         return error;
     };
@@ -43,7 +43,7 @@ fn names(command: &Command) -> Vec<&str> {
     shown(command).map(Command::get_name).collect()
 }
 
-/// Commands of that name anywhere within, as they are typed.
+/// Collects the full paths of all nested commands with this name.
 fn find(command: &Command, path: &str, name: &str, found: &mut Vec<String>) {
     for inner in shown(command) {
         let path = format!("{path} {}", inner.get_name());
@@ -54,7 +54,7 @@ fn find(command: &Command, path: &str, name: &str, found: &mut Vec<String>) {
     }
 }
 
-/// The command that the unknown word was typed behind.
+/// The command that precedes the unknown word.
 fn within<'a>(root: &'a Command, typed: &[impl AsRef<OsStr>], unknown: &str) -> &'a Command {
     let words = typed.iter().skip(1).map(AsRef::as_ref);
     let before = words.take_while(|word| *word != unknown);
@@ -81,12 +81,12 @@ mod tests {
     fn who_names_an_unknown_command_is_told_which_there_are() {
         let told = said("tidelog topic purge");
         assert!(
-            told.contains("tip: the commands here are list, create, delete\n"),
+            told.contains("tip: available commands: list, create, delete\n"),
             "{told}"
         );
         let told = said("tidelog purge");
         assert!(
-            told.contains("tip: the commands here are topic, cluster, start\n"),
+            told.contains("tip: available commands: topic, cluster, start\n"),
             "{told}"
         );
     }
@@ -95,7 +95,7 @@ mod tests {
     fn a_command_that_is_elsewhere_is_named_and_not_one_that_looks_like_it() {
         let told = said("tidelog status");
         assert!(
-            told.contains("tip: there is `tidelog cluster status`\n"),
+            told.contains("tip: did you mean `tidelog cluster status`?\n"),
             "{told}"
         );
         assert!(!told.contains("'start'"), "{told}");
@@ -104,6 +104,6 @@ mod tests {
     #[test]
     fn other_errors_stay_as_they_are() {
         assert!(said("tidelog topic lsit").contains("a similar subcommand exists: 'list'"));
-        assert!(!said("tidelog topic list --odd").contains("the commands here"));
+        assert!(!said("tidelog topic list --odd").contains("available commands"));
     }
 }

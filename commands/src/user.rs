@@ -1,4 +1,4 @@
-//! `tidelog user`: those who log in by a password.
+//! `tidelog user`: manages users who authenticate with a password.
 
 mod password;
 
@@ -26,24 +26,25 @@ enum Command {
     /// List users
     #[command(after_help = "Example:\n  tidelog user list --output json")]
     List {
-        /// Only these
+        /// Only these users
         users: Vec<String>,
     },
     /// Add users
     ///
-    /// The password is asked for; where standard input is no terminal, its first line is taken.
+    /// Prompts for the password, or reads it from the first line of standard input if that is not a
+    /// terminal.
     #[command(
         after_help = "Examples:\n  tidelog user add ann\n  tidelog user add bob cid --generate\n  \
                       tidelog user add dan --password-file dan.txt"
     )]
     Add(Set),
-    /// Give users another password
+    /// Change users' passwords
     ///
-    /// It is asked for as by `user add`. Connections that are open stay so.
+    /// The password is read as for `user add`. Existing connections stay open.
     #[command(after_help = "Examples:\n  tidelog user password ann\n  \
                             tidelog user password ann --generate")]
     Password(Set),
-    /// Remove users; rules and quotas for them stay
+    /// Remove users; their ACLs and quotas are kept
     #[command(after_help = "Example:\n  tidelog user remove ann")]
     Remove {
         #[arg(required = true)]
@@ -57,11 +58,11 @@ struct Set {
     users: Vec<String>,
     #[command(flatten)]
     password: Password,
-    /// A way to log in that the password is for; may be given several times. Without it: those the
-    /// user has already, and both for a new one. PLAIN takes the password of either
+    /// SCRAM mechanism to set the password for. Can be repeated. Defaults to the user's existing
+    /// mechanisms, or both for a new user. PLAIN accepts the password of either
     #[arg(long, value_enum, ignore_case = true)]
     mechanism: Vec<Mechanism>,
-    /// How much work it is to try a password; 4096 to 16384
+    /// SCRAM iteration count, from 4096 to 16384
     #[arg(long, value_name = "N", default_value = "4096", value_parser = clap::value_parser!(u32).range(4096..=16384))]
     iterations: u32,
 }
@@ -92,7 +93,7 @@ fn mechanism(hash: ScramHash) -> &'static str {
 
 impl User {
     /// # Errors
-    /// When the cluster refuses, or does not have the users that are named.
+    /// Fails if the cluster rejects the request or a named user does not exist.
     pub fn run(self) -> Result<()> {
         self.target
             .administer(async |admin, json| match self.command {
@@ -104,10 +105,10 @@ impl User {
     }
 }
 
-/// The users of these names.
+/// Looks up users by name.
 ///
 /// # Errors
-/// When there is no such user, with the name that may have been meant.
+/// Fails if a user does not exist, and suggests a similar name.
 async fn find(admin: &Admin, names: &[String]) -> Result<Vec<ScramUser>> {
     let found = admin.describe_users(Some(names)).await?;
     let is_there = |name: &&String| found.iter().any(|user| user.name == **name);
@@ -117,8 +118,10 @@ async fn find(admin: &Admin, names: &[String]) -> Result<Vec<ScramUser>> {
     let all = admin.describe_users(None).await?;
     let known: Vec<&str> = all.iter().map(|user| &*user.name).collect();
     match similar(missing, &known) {
-        Some(similar) => bail!("there is no user {missing:?}; did you mean {similar:?}?"),
-        None => bail!("there is no user {missing:?}; `tidelog user list` shows those there are"),
+        Some(similar) => bail!("user {missing:?} does not exist; did you mean {similar:?}?"),
+        None => {
+            bail!("user {missing:?} does not exist; `tidelog user list` shows the existing users")
+        }
     }
 }
 
@@ -178,7 +181,7 @@ impl Set {
         if let Some(user) = there.first() {
             let name = &user.name;
             bail!(
-                "there is a user {name:?} already; `tidelog user password {}` changes the password",
+                "user {name:?} already exists; `tidelog user password {}` changes the password",
                 crate::acl::quoted(name)
             );
         }
@@ -200,7 +203,7 @@ impl Set {
             let mut kept = user.credentials.iter();
             if let Some(kept) = kept.find(|own| !hashes(&user.name).contains(&own.hash)) {
                 eprintln!(
-                    "tidelog: the old password of {} still holds for {}",
+                    "tidelog: the old password of {} is still valid for {}",
                     plain(&user.name),
                     mechanism(kept.hash)
                 );
@@ -209,7 +212,7 @@ impl Set {
         Ok(())
     }
 
-    /// Those that are given, or all.
+    /// The selected mechanisms, or both if none is selected.
     fn hashes(&self) -> Vec<ScramHash> {
         if self.mechanism.is_empty() {
             return vec![ScramHash::Sha256, ScramHash::Sha512];
@@ -225,11 +228,11 @@ impl Set {
         hashes: impl Fn(&str) -> Vec<ScramHash>,
     ) -> Result<()> {
         if self.users.len() > 1 && !self.password.generate {
-            bail!("that would be one password for all of them; --generate makes one for each");
+            bail!("several users would share one password; use --generate to create one for each");
         }
         for name in &self.users {
             let password = self.password.read(name).await?;
-            // A request may name a user once.
+            // A request may name each user only once.
             for hash in hashes(name) {
                 let credential = ScramCredential::new(hash).with_iterations(self.iterations);
                 admin.set_password(name, &password, credential).await?;
@@ -249,11 +252,11 @@ async fn remove(admin: &Admin, names: &[String], json: bool) -> Result<()> {
         done(json, &user.name, "removed", None)?;
         let mut filter = RuleFilter::default();
         filter.principal = Some(format!("User:{}", user.name));
-        // Who may not see rules, or has none, has nothing to be told.
+        // Skip the notice if authorization is disabled or the client may not describe ACLs.
         let rules = admin.describe_rules(&filter).await.unwrap_or_default();
         if !rules.is_empty() {
             eprintln!(
-                "tidelog: {} rules for {} stay; `tidelog acl remove --user {}` removes them",
+                "tidelog: {} ACLs for {} remain; `tidelog acl remove --user {}` removes them",
                 rules.len(),
                 plain(&user.name),
                 crate::acl::quoted(&user.name),

@@ -1,5 +1,5 @@
-//! Says on standard error what a command waits for, once it takes long. Where a broker is only
-//! silent, or a partition has no leader, the cluster is asked why.
+//! Prints to standard error what a slow command is waiting for. If a broker does not respond or a
+//! partition has no leader, it queries the cluster for the reason.
 
 use crate::cluster::trouble;
 use crate::color;
@@ -11,10 +11,10 @@ use tidelog_client::{Admin, ClientConfig, Error, RetryPolicy, WaitHook};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
-/// A cause that was not heard of for so long is news again.
+/// A cause that has not occurred for this long is reported again.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(30);
 
-/// All clients of a command share it, so that each cause is told once.
+/// The wait hook. All clients of a command share its state, so that each cause is reported once.
 pub fn hook(client: &ClientConfig) -> Arc<dyn WaitHook> {
     static SPEAKER: LazyLock<Arc<Speaker>> = LazyLock::new(Arc::default);
     *lock(&SPEAKER.cluster) = Some(client.clone().with_retry(RetryPolicy::never()));
@@ -23,9 +23,10 @@ pub fn hook(client: &ClientConfig) -> Arc<dyn WaitHook> {
 
 #[derive(Debug, Default)]
 struct Speaker {
-    /// When each cause was last heard of.
+    /// When each cause last occurred.
     heard: Mutex<HashMap<String, Instant>>,
-    /// Who can be asked; without a hook, as the answer is told here.
+    /// The client configuration for diagnosis. It has no wait hook, because this module reports the
+    /// result.
     cluster: Mutex<Option<ClientConfig>>,
 }
 
@@ -46,14 +47,14 @@ impl Speaker {
     fn say(&self, cause: &str) {
         let line = format!("still trying: {}", color::plain(cause));
         if stderr().is_terminal() {
-            // Over a line of progress that may stand there.
+            // Overwrite any progress line.
             eprintln!("\r{line:<79}");
         } else {
             eprintln!("{line}");
         }
     }
 
-    /// Why nothing can be decided, if that is so and a broker says it.
+    /// Why the metadata quorum has no leader, if that is the case and a broker reports it.
     async fn ask(&self) -> Option<String> {
         let cluster = lock(&self.cluster).clone()?;
         let asked = async { trouble::undecided(&Admin::new(cluster).await.ok()?).await };
@@ -85,17 +86,17 @@ impl WaitHook for Hook {
     }
 }
 
-/// Says no more than that there is no answer.
+/// Whether the error is a timeout without further detail.
 fn is_silence(cause: &Error) -> bool {
     matches!(cause, Error::Connection { reason, .. } if reason.starts_with("no answer"))
 }
 
-/// Names a partition that waits for a leader, and not why there is none.
+/// Whether the error names a partition without a leader, which does not say why.
 fn is_leaderless(cause: &Error) -> bool {
     matches!(cause, Error::NoLeader { .. })
 }
 
-/// The cause without what differs from one attempt to the next.
+/// Describes the cause without details that vary between attempts.
 fn describe(cause: &Error) -> String {
     let Error::Connection { address, reason } = cause else {
         return cause.to_string();
@@ -103,7 +104,7 @@ fn describe(cause: &Error) -> String {
     if reason.contains("Connection refused") {
         format!("broker {address} refuses connections")
     } else if reason.starts_with("no answer within") {
-        format!("broker {address} does not answer")
+        format!("broker {address} does not respond")
     } else {
         cause.to_string()
     }
@@ -123,7 +124,10 @@ mod tests {
             assert!(!speaker.is_news("a", at(seconds)));
         }
         assert!(speaker.is_news("b", at(120)));
-        assert!(!speaker.is_news("a", at(121)), "they take turns");
+        assert!(
+            !speaker.is_news("a", at(121)),
+            "alternating causes are not reported again"
+        );
         assert!(speaker.is_news("a", at(121) + FORGOTTEN_AFTER));
     }
 

@@ -1,4 +1,4 @@
-//! An authority in two files, and what it signs.
+//! A certificate authority stored in two files, and the certificates that it signs.
 
 use super::new_files::{PUBLIC, SECRET, make};
 use anyhow::{Context, Result, bail};
@@ -11,25 +11,25 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 use x509_parser::pem::parse_x509_pem;
 
-/// The files' names.
+/// The file names of the CA certificate and key.
 pub const CERTIFICATE: &str = "ca.pem";
 pub const KEY: &str = "ca.key";
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
-/// Clocks of other machines may be behind.
+/// Certificates are backdated by this much to allow for clock skew.
 const BEFORE: Duration = Duration::from_secs(3600);
 
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
-    /// Since 1970.
+    /// The expiry time since the Unix epoch.
     ends: Duration,
 }
 
 impl Authority {
-    /// Makes one in `dir`.
+    /// Creates a CA in `dir`.
     ///
     /// # Errors
-    /// When there is one, or it cannot be written.
+    /// Fails if a CA already exists or the files cannot be written.
     pub fn make(dir: &Path, name: &str, days: u32) -> Result<()> {
         let mut params = params(Vec::new(), name, now()? + DAY * days)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -42,10 +42,10 @@ impl Authority {
         ])
     }
 
-    /// The one in `dir`, which may have been made by other programs.
+    /// Reads the CA in `dir`, which other tools may have created.
     ///
     /// # Errors
-    /// When there is none, or it cannot sign.
+    /// Fails if there is no CA or it cannot sign certificates.
     pub fn read(dir: &Path) -> Result<Authority> {
         let (certificate, key) = (dir.join(CERTIFICATE), dir.join(KEY));
         let read = |path: &Path| {
@@ -54,18 +54,18 @@ impl Authority {
             });
             pem.with_context(|| {
                 let shown = path.display();
-                format!("read {shown}; `tidelog cert authority` makes an authority")
+                format!("read {shown}; `tidelog cert authority` creates a CA")
             })
         };
         let (pem, key_pem) = (read(&certificate)?, read(&key)?);
         let (shown, key_shown) = (certificate.display(), key.display());
         let key = KeyPair::from_pem(&key_pem);
-        let key = key.with_context(|| format!("{key_shown} is no PEM key without a password"))?;
-        let no_certificate = || format!("{shown} is no certificate in PEM");
+        let key = key.with_context(|| format!("{key_shown} is not an unencrypted PEM key"))?;
+        let no_certificate = || format!("{shown} is not a PEM certificate");
         let (_, parsed) = parse_x509_pem(pem.as_bytes()).with_context(no_certificate)?;
         let parsed = parsed.parse_x509().with_context(no_certificate)?;
         if !parsed.is_ca() {
-            bail!("{shown} is a certificate that may not sign others: it is no authority's");
+            bail!("{shown} is not a CA certificate and cannot sign others");
         }
         if *parsed.public_key().subject_public_key.data != *key.public_key_raw() {
             bail!("{key_shown} does not belong to {shown}");
@@ -73,19 +73,19 @@ impl Authority {
         let ends = parsed.validity().not_after.timestamp();
         let ends = Duration::from_secs(ends.try_into().unwrap_or_default());
         if ends < now()? {
-            bail!("{shown} has expired: make another authority, and have all trust it");
+            bail!("{shown} has expired: create a new CA and add it to all trust stores");
         }
         let issuer = Issuer::from_ca_cert_pem(&pem, key).with_context(no_certificate)?;
         Ok(Authority { issuer, ends })
     }
 
-    /// Key and certificate of a broker that is reached by any of these names.
+    /// Issues a key and certificate for a broker with these host names.
     ///
     /// # Errors
-    /// When a name can be in no certificate.
+    /// Fails if a name is not valid in a certificate.
     pub fn certify_broker(&self, hosts: &[String], days: u32) -> Result<String> {
         let name = hosts.first().map_or("", String::as_str);
-        // To other brokers it is a client.
+        // A broker is also a TLS client of other brokers.
         let uses = vec![
             ExtendedKeyUsagePurpose::ServerAuth,
             ExtendedKeyUsagePurpose::ClientAuth,
@@ -93,10 +93,11 @@ impl Authority {
         self.certify(hosts.to_vec(), name, uses, days)
     }
 
-    /// Key and certificate of the user `CN=name`. It passes for no broker.
+    /// Issues a key and certificate for the user `CN=name`. It cannot be used as a broker
+    /// certificate.
     ///
     /// # Errors
-    /// When the name can be in no certificate.
+    /// Fails if the name is not valid in a certificate.
     pub fn certify_client(&self, name: &str, days: u32) -> Result<String> {
         let uses = vec![ExtendedKeyUsagePurpose::ClientAuth];
         self.certify(Vec::new(), name, uses, days)
@@ -119,7 +120,7 @@ impl Authority {
 }
 
 fn params(hosts: Vec<String>, name: &str, ends: Duration) -> Result<CertificateParams> {
-    let mut params = CertificateParams::new(hosts).context("a host's name")?;
+    let mut params = CertificateParams::new(hosts).context("invalid host name")?;
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);
     let beginning = date_time_ymd(1970, 1, 1);
@@ -128,7 +129,7 @@ fn params(hosts: Vec<String>, name: &str, ends: Duration) -> Result<CertificateP
     Ok(params)
 }
 
-/// Since 1970.
+/// The time since the Unix epoch.
 fn now() -> Result<Duration> {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     now.context("this machine's clock is before 1970")

@@ -14,18 +14,18 @@ struct Line {
 
 /// Runs `tidelog cert` in `dir`.
 fn run(dir: &Path, words: &[&str]) -> Result<()> {
-    let dir = dir.to_str().expect("text");
+    let dir = dir.to_str().expect("the path is UTF-8");
     let line = [&["cert"], words, &["--dir", dir]].concat();
     Line::try_parse_from(line)?.cert.run()
 }
 
 #[test]
 fn an_authority_signs_for_brokers_and_clients() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("temporary directory");
     let dir = folder.path().join("certs");
-    run(&dir, &["authority", "--days", "30"]).expect("made");
-    run(&dir, &["broker", "b.example", "10.0.0.1", "::1"]).expect("made");
-    run(&dir, &["client", "Ann B"]).expect("made");
+    run(&dir, &["authority", "--days", "30"]).expect("create the CA");
+    run(&dir, &["broker", "b.example", "10.0.0.1", "::1"]).expect("create the broker certificate");
+    run(&dir, &["client", "Ann B"]).expect("create the client certificate");
     for (file, mode) in [
         ("ca.pem", PUBLIC),
         ("ca.key", SECRET),
@@ -54,11 +54,20 @@ fn an_authority_signs_for_brokers_and_clients() {
     for signed in [&broker, &client] {
         assert_eq!(signed.issuer(), authority.subject());
         let ends = |of: &x509_parser::certificate::X509Certificate<'_>| of.validity().not_after;
-        assert_eq!(ends(signed), ends(&authority), "no longer than that");
+        assert_eq!(
+            ends(signed),
+            ends(&authority),
+            "validity is limited to that of the CA"
+        );
     }
     assert_eq!(client.subject().to_string(), "CN=Ann B");
-    assert!(client.subject_alternative_name().expect("fine").is_none());
-    let names = broker.subject_alternative_name().expect("fine");
+    assert!(
+        client
+            .subject_alternative_name()
+            .expect("valid extensions")
+            .is_none()
+    );
+    let names = broker.subject_alternative_name().expect("valid extensions");
     let names = &names.expect("names").value.general_names;
     assert_eq!(names.len(), 3);
     assert_eq!(names[0], GeneralName::DNSName("b.example"));
@@ -67,29 +76,37 @@ fn an_authority_signs_for_brokers_and_clients() {
 
 #[test]
 fn files_that_are_there_stay() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("temporary directory");
     let dir = folder.path();
-    let refused = |words: &[&str]| format!("{:#}", run(dir, words).expect_err("refused"));
-    assert!(refused(&["client", "ann"]).contains("`tidelog cert authority` makes"));
-    // Half an authority is none, and no other half is put beside it.
+    let refused = |words: &[&str]| {
+        format!(
+            "{:#}",
+            run(dir, words).expect_err("the command is rejected")
+        )
+    };
+    assert!(refused(&["client", "ann"]).contains("`tidelog cert authority` creates"));
+    // If one CA file exists, the other is not created.
     fs::write(dir.join("ca.pem"), "mine").expect("written");
-    assert!(refused(&["authority"]).contains("is there already"));
+    assert!(refused(&["authority"]).contains("already exists"));
     assert!(!dir.join("ca.key").exists());
     fs::remove_file(dir.join("ca.pem")).expect("removed");
 
-    run(dir, &["authority"]).expect("made");
-    run(dir, &["client", "ann"]).expect("made");
-    let before = fs::read(dir.join("ann.pem")).expect("there");
-    assert!(refused(&["client", "ann"]).contains("ann.pem is there already"));
-    assert_eq!(fs::read(dir.join("ann.pem")).expect("there"), before);
+    run(dir, &["authority"]).expect("create the CA");
+    run(dir, &["client", "ann"]).expect("create the client certificate");
+    let before = fs::read(dir.join("ann.pem")).expect("the file exists");
+    assert!(refused(&["client", "ann"]).contains("ann.pem already exists"));
+    assert_eq!(
+        fs::read(dir.join("ann.pem")).expect("the file exists"),
+        before
+    );
     assert!(refused(&["client", "ca"]).contains("choose another name"));
     for odd in ["broker kafka:9092", "client a/b", "client .", "broker"] {
         let words: Vec<&str> = odd.split(' ').collect();
         refused(&words);
     }
 
-    let other = tempfile::tempdir().expect("a folder");
-    run(other.path(), &["authority"]).expect("made");
+    let other = tempfile::tempdir().expect("temporary directory");
+    run(other.path(), &["authority"]).expect("create the CA");
     fs::copy(other.path().join("ca.key"), dir.join("ca.key")).expect("copied");
     assert!(refused(&["client", "bob"]).contains("does not belong to"));
     fs::copy(dir.join("ann.pem"), dir.join("ca.pem")).expect("copied");

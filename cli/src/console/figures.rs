@@ -1,4 +1,4 @@
-//! What brokers say of themselves, in the words of pages.
+//! Converts the statistics that brokers report into the console's types.
 
 use std::collections::BTreeMap;
 use tidelog_broker::figures::Figure as Told;
@@ -75,7 +75,7 @@ fn told(told: ToldFigures) -> tidelog_http::figures::Told {
     }
 }
 
-/// `None` for one that this build does not know.
+/// `None` for a metric that this build does not know.
 fn figure(number: i32) -> Option<Figure> {
     Some(match Told::try_from(number).ok()? {
         Told::RecordsWritten => Figure::RecordsWritten,
@@ -103,14 +103,14 @@ fn series(told: ToldSeries) -> Series {
     }
 }
 
-/// The figures of a topic, of all who lead some of its partitions.
+/// A topic's traffic, summed over the leaders of its partitions.
 pub fn traffic(told: BTreeMap<i32, Vec<ToldSeries>>) -> Option<TopicTraffic> {
     let mut all = told.into_values().map(sum);
     let (records, bytes) = (all.next()?, all.next()?);
     Some(TopicTraffic { records, bytes })
 }
 
-/// A group's lag. Who coordinated it before remembers the time until then.
+/// A group's lag over time. Former coordinators report the period in which they held the group.
 pub fn lag(told: BTreeMap<i32, Vec<ToldSeries>>) -> Option<Series> {
     told.into_values().next().map(sum)
 }

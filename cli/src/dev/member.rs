@@ -16,28 +16,28 @@ use tidelog_commands::color;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, Command};
 
-/// A broker that has not stopped by then is killed.
+/// A broker that has not stopped within this time is killed.
 const STOP_LIMIT: Duration = Duration::from_secs(30);
-/// A question costs a tenth of a millisecond; tests wait for the answer again and again.
+/// A probe costs only a tenth of a millisecond, and tests wait for readiness often.
 const READY_POLL: Duration = Duration::from_millis(2);
-/// One that takes longer to say whether it is ready hangs.
+/// A broker that takes longer to answer a readiness probe is hung.
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);
 
 pub struct Member {
     pub id: u16,
     pub ports: Ports,
-    /// Its data, settings and log.
+    /// The directory with its data, settings and log.
     pub dir: PathBuf,
     pub process: Option<Child>,
-    /// Where the log of this run begins, behind those of earlier ones.
+    /// The position in the log file where this run's output starts.
     log_start: u64,
 }
 
-/// What a broker does when `tidelog dev` ends without having stopped it.
+/// The broker's behaviour if `tidelog dev` exits without stopping it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WhenLeft {
     Stop,
-    /// And remove its folder.
+    /// Stop and remove its directory.
     StopAndRemove,
 }
 
@@ -68,26 +68,26 @@ impl Member {
         self.process.as_ref()?.id()
     }
 
-    /// The port for other brokers that it had when it was started last.
+    /// The peer port from the broker's previous start.
     pub fn last_peer_port(&self) -> Option<u16> {
         let file: toml::Table = fs::read_to_string(self.config()).ok()?.parse().ok()?;
         let (_, port) = file.get("peer.listener")?.as_str()?.rsplit_once(':')?;
         port.parse().ok()
     }
 
-    /// Starts the process with this file; `set` is in it as well, and given once more, as it wins
-    /// over the environment.
+    /// Writes `file` as the configuration and starts the process. `set` is already in the file, but
+    /// is also passed as arguments so that it overrides the environment.
     ///
     /// # Errors
-    /// When a file or the process cannot be made.
+    /// Fails if a file cannot be written or the process cannot be spawned.
     pub fn start(&mut self, file: &str, set: &[String], when_left: WhenLeft) -> Result<()> {
-        // What proves users' passwords is in the broker's data.
+        // The broker's data includes the users' credentials.
         let mut folder = DirBuilder::new();
         let folder = folder.recursive(true).mode(0o700);
         folder
             .create(&self.dir)
-            .with_context(|| format!("make the folder {}", self.dir.display()))?;
-        // There may be a password in it.
+            .with_context(|| format!("create directory {}", self.dir.display()))?;
+        // The file may contain a password.
         let mut options = File::options();
         let options = options.write(true).create(true).truncate(true).mode(0o600);
         let config = options.open(self.config());
@@ -113,7 +113,7 @@ impl Member {
             WhenLeft::StopAndRemove => {
                 command.arg("--temporary").arg(&self.dir);
                 command.stdin(Stdio::piped());
-                // A test is to run everywhere alike, and never on the data of a real broker.
+                // A test must behave the same everywhere and never use a real broker's data.
                 for (name, _) in std::env::vars_os().filter(|(name, _)| is_of_brokers(name)) {
                     command.env_remove(name);
                 }
@@ -122,24 +122,24 @@ impl Member {
         command
             .stdout(log.try_clone()?)
             .stderr(log)
-            // Ctrl-C reaches this process alone, which then stops the brokers in order.
+            // Ctrl-C reaches only this process, which then stops the brokers in order.
             .process_group(0);
         let process = Command::from(command).spawn().context("start a broker")?;
         self.process = Some(process);
         Ok(())
     }
 
-    /// Waits until it serves clients, and says on standard error why it does not yet.
+    /// Waits until the broker is ready, printing to standard error why it is not.
     ///
     /// # Errors
-    /// When it ends before, or time is up; with the end of its log.
+    /// Fails with the tail of the log if the broker exits or the deadline passes.
     pub async fn wait_ready(&mut self, deadline: Instant) -> Result<()> {
         let (began, mut reasons) = (Instant::now(), Reasons::default());
         while let Err(reason) = ask_ready(self.ports.http).await {
             let reason = match reason {
                 Some(reason) => format!("broker {}: {reason}", self.id),
                 None => format!(
-                    "broker {} does not answer; its log is {}",
+                    "broker {} does not respond; its log is {}",
                     self.id,
                     self.log().display()
                 ),
@@ -148,7 +148,7 @@ impl Member {
             let ended = self.process.as_mut().and_then(|p| p.try_wait().transpose());
             if let Some(status) = ended {
                 bail!(
-                    "broker {} did not start ({}); its log says:\n{}",
+                    "broker {} did not start ({}); its log:\n{}",
                     self.id,
                     status?,
                     self.log_tail()
@@ -156,7 +156,7 @@ impl Member {
             }
             if Instant::now() > deadline {
                 bail!(
-                    "broker {} is not ready in time; its log says:\n{}",
+                    "broker {} did not become ready in time; its log:\n{}",
                     self.id,
                     self.log_tail()
                 );
@@ -169,24 +169,24 @@ impl Member {
     pub fn signal(&self, signal: Signal) {
         let pid = self.pid().and_then(|pid| Pid::from_raw(pid.cast_signed()));
         if let Some(pid) = pid {
-            // Already gone is as good.
+            // The process may have exited already.
             let _ = kill_process(pid, signal);
         }
     }
 
-    /// Waits until the process has ended that was told to.
+    /// Waits for the signalled process to exit, and kills it after a timeout.
     pub async fn end(&mut self) {
         let Some(mut process) = self.process.take() else {
             return;
         };
         let ended = tokio::time::timeout(STOP_LIMIT, process.wait()).await;
         if ended.is_err() {
-            eprintln!("broker {} does not stop: killed", self.id);
+            eprintln!("broker {} did not stop in time and was killed", self.id);
             let _ = process.kill().await;
         }
     }
 
-    /// The last lines that this run has written.
+    /// The last log lines of this run.
     pub fn log_tail(&self) -> String {
         const LINES: usize = 15;
         const BYTES: u64 = 16 * 1024;
@@ -204,13 +204,13 @@ impl Member {
     }
 }
 
-/// Whether a variable may be a setting.
+/// Whether an environment variable may be a broker setting.
 fn is_of_brokers(name: &OsStr) -> bool {
     name.as_encoded_bytes().starts_with(b"TIDELOG_") && name != "TIDELOG_LOG"
 }
 
 /// # Errors
-/// Why the broker does not serve clients yet; none when it does not answer.
+/// Returns the reason why the broker is not ready, or `None` if it does not respond.
 async fn ask_ready(http_port: u16) -> Result<(), Option<String>> {
     let ask = async {
         let mut stream = tokio::net::TcpStream::connect(("127.0.0.1", http_port)).await?;
@@ -254,13 +254,13 @@ mod tests {
         });
         assert_eq!(ask_ready(port).await, Err(Some("alone; full".to_owned())));
         assert_eq!(ask_ready(port).await, Ok(()));
-        broker.join().expect("it has answered");
+        broker.join().expect("the mock broker finished");
         assert_eq!(ask_ready(port).await, Err(None));
     }
 
     #[test]
     fn the_port_of_the_last_start_is_known() {
-        let dir = tempfile::tempdir().expect("temporary folder");
+        let dir = tempfile::tempdir().expect("temporary directory");
         let ports = Ports {
             kafka: 1,
             peer: 2,
@@ -274,7 +274,7 @@ mod tests {
 
     #[test]
     fn the_end_of_the_log_is_of_this_run() {
-        let dir = tempfile::tempdir().expect("temporary folder");
+        let dir = tempfile::tempdir().expect("temporary directory");
         let ports = Ports {
             kafka: 1,
             peer: 2,

@@ -9,7 +9,7 @@ use tokio::net::TcpSocket;
 const PEER_PORT_OFFSET: u16 = 100;
 const HTTP_PORT_OFFSET: u16 = 200;
 
-/// Where one broker listens.
+/// The ports of one broker.
 #[derive(Debug, Clone, Copy)]
 pub struct Ports {
     /// For clients.
@@ -20,18 +20,18 @@ pub struct Ports {
     pub http: u16,
 }
 
-/// The `base_port` of a cluster whose first broker had that port for other brokers.
+/// The `base_port` of a cluster whose first broker has this peer port.
 pub fn base_of(peer: u16) -> Option<u16> {
     peer.checked_sub(PEER_PORT_OFFSET)
 }
 
-/// Ports from `base_port` on, which are the same at every start.
+/// Fixed ports starting at `base_port`, the same on every start.
 ///
 /// # Errors
-/// When there are not as many above it, or one is taken.
+/// Fails if the range exceeds the highest port or a port is in use.
 pub fn from(base_port: u16, brokers: u16) -> Result<Vec<Ports>> {
     if base_port.checked_add(HTTP_PORT_OFFSET + brokers).is_none() {
-        bail!("--base-port {base_port} leaves no room for {brokers} brokers' ports");
+        bail!("--base-port {base_port} is too high for the ports of {brokers} brokers");
     }
     let all = (base_port..base_port + brokers).map(|kafka| Ports {
         kafka,
@@ -51,8 +51,8 @@ pub fn from(base_port: u16, brokers: u16) -> Result<Vec<Ports>> {
     Ok(all)
 }
 
-/// Free ports, which the system gives to nobody else as long as this lives: their sockets are bound
-/// and do not listen, so that the brokers may bind them as well.
+/// Free ports that stay reserved while this value exists. Their sockets are bound but not
+/// listening, so the brokers can bind them too.
 pub struct FreePorts {
     pub ports: Vec<Ports>,
     _held: Vec<TcpSocket>,
@@ -60,7 +60,7 @@ pub struct FreePorts {
 
 impl FreePorts {
     /// # Errors
-    /// When the system has none.
+    /// Fails if no free ports are available.
     pub fn take(brokers: u16) -> Result<FreePorts> {
         let mut held = Vec::new();
         let mut free = || -> Result<u16> {
@@ -98,12 +98,15 @@ mod tests {
         let all: BTreeSet<u16> = all.collect();
         assert_eq!(all.len(), 27);
         for port in &all {
-            TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).expect("a broker may listen there");
+            TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).expect("a broker can bind the port");
         }
         for _ in 0..200 {
             let other = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
             let port = other.local_addr().expect("bound").port();
-            assert!(!all.contains(&port), "{port} was given to another");
+            assert!(
+                !all.contains(&port),
+                "{port} was assigned to another socket"
+            );
         }
     }
 }

@@ -1,4 +1,5 @@
-//! `tidelog topic describe`: partitions, their replicas and bounds, their moves, and settings.
+//! `tidelog topic describe`: partitions with their replicas, offsets and reassignments, and topic
+//! settings.
 
 use super::names::expand;
 use super::{moving, replication_factor};
@@ -15,10 +16,10 @@ use tidelog_client::{
 
 #[derive(Debug, Args)]
 pub struct Describe {
-    /// Topics; in quotes, * stands for any characters of a name and ? for one
+    /// Topics; in a quoted name, * matches any characters and ? matches one
     #[arg(required = true, value_name = "NAME")]
     names: Vec<String>,
-    /// Also settings that have their default value
+    /// Include settings that have their default value
     #[arg(long)]
     all_configs: bool,
 }
@@ -50,7 +51,7 @@ impl Describe {
     }
 }
 
-/// First and end offsets by partition; partitions without a leader are left out.
+/// Start and end offsets by partition; partitions without a leader are omitted.
 struct Bounds {
     start: HashMap<i32, i64>,
     end: HashMap<i32, i64>,
@@ -123,13 +124,13 @@ fn print_text(
     Ok(table.print(out)?)
 }
 
-/// Nothing when nothing moves.
+/// Prints nothing if no partition is being reassigned.
 fn print_moves(out: &mut impl Write, moves: &[Reassignment]) -> Result<()> {
     if moves.is_empty() {
         return Ok(());
     }
     writeln!(out)?;
-    let mut table = Table::new(["MOVING", "FROM", "TO"]);
+    let mut table = Table::new(["REASSIGNING", "FROM", "TO"]);
     for one in moves {
         let partition = one.partition.partition.to_string();
         table.row([partition, ids(&one.from()), ids(&one.to())]);

@@ -1,4 +1,4 @@
-//! `tidelog topic elect`: who leads is put right, or kept from being nobody.
+//! `tidelog topic elect`: triggers preferred or unclean leader elections.
 
 use crate::output::Table;
 use crate::places::{self, Places, places};
@@ -10,21 +10,21 @@ use tidelog_client::{Admin, Election, Error, ErrorCode};
 
 #[derive(Debug, Args)]
 pub struct Elect {
-    /// TOPIC or TOPIC:PARTITION,...; without any, all where there is something to do
+    /// TOPIC or TOPIC:PARTITION,...; by default, all partitions that need an election
     #[arg(value_parser = places, value_name = "TOPIC")]
     of: Vec<Places>,
-    /// Let any replica lead that lives where none is in sync, and lose what only the others have;
-    /// Tidelog never does that
+    /// If no replica is in sync, elect any live replica and lose the records that it lacks. Tidelog
+    /// brokers never do this
     #[arg(long)]
     unclean: bool,
 }
 
-/// What became of one partition.
+/// Describes the election result for one partition.
 fn outcome(result: &Result<(), Error>) -> String {
     match result {
         Ok(()) => "elected".to_owned(),
         Err(error) if error.code() == Some(ErrorCode::ELECTION_NOT_NEEDED) => {
-            "leads already".to_owned()
+            "already leader".to_owned()
         }
         Err(error) => error.to_string(),
     }
@@ -49,7 +49,7 @@ impl Elect {
         let mut table = Table::new(["TOPIC", "PARTITION", "OUTCOME"]);
         for (place, result) in outcomes {
             let told = outcome(&result);
-            let not_needed = told == "leads already";
+            let not_needed = told == "already leader";
             failed += usize::from(result.is_err() && !not_needed);
             if json {
                 let line = json!({
@@ -66,7 +66,7 @@ impl Elect {
             table.print(&mut out)?;
         }
         if failed > 0 {
-            bail!("{failed} partitions have no new leader");
+            bail!("leader election failed for {failed} partitions");
         }
         Ok(())
     }

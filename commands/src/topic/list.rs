@@ -1,4 +1,4 @@
-//! `tidelog topic list`: all topics, or those whose names fit.
+//! `tidelog topic list`: all topics, or those that match names or patterns.
 
 use super::names::unknown;
 use super::replication_factor;
@@ -12,11 +12,11 @@ use tidelog_client::{Admin, TopicInfo};
 
 #[derive(Debug, Args)]
 pub struct List {
-    /// Only these: a name, or a pattern in which * stands for any characters and ? for one, as in
-    /// 'orders*'; no name of a topic has these signs
+    /// Only topics that match this name or pattern; * matches any characters and ? matches one, as
+    /// in 'orders*'
     #[arg(value_name = "NAME")]
     names: Vec<String>,
-    /// Also those the cluster made for itself
+    /// Include internal topics
     #[arg(long)]
     internal: bool,
 }
@@ -33,7 +33,7 @@ impl List {
             print(&shown, json)?;
         }
         for pattern in patterns {
-            eprintln!("tidelog: no topic fits {pattern:?}");
+            eprintln!("tidelog: no topic matches {pattern:?}");
         }
         if !names.is_empty() {
             let known: Vec<&str> = topics.iter().map(|topic| &*topic.name).collect();
@@ -43,8 +43,8 @@ impl List {
         Ok(())
     }
 
-    /// Internal topics are hidden as files with a leading dot are to a shell: whoever names how
-    /// they begin means them.
+    /// Internal topics are hidden like dotfiles in a shell: they match only a name or pattern that
+    /// starts with an underscore.
     fn shows(&self, topic: &TopicInfo) -> bool {
         let hidden = topic.internal && !self.internal;
         if self.names.is_empty() {
@@ -55,10 +55,12 @@ impl List {
     }
 }
 
-/// A name is not taken for the beginning of others; whoever meant that learns how to say it.
+/// A name is not treated as a prefix, so suggest the pattern if it would match.
 fn not_listed(name: &str, known: &[&str]) -> String {
     if known.iter().any(|topic| topic.starts_with(name)) {
-        return format!("topic {name:?} does not exist; '{name}*' lists those that begin so");
+        return format!(
+            "topic {name:?} does not exist; '{name}*' lists the topics with that prefix"
+        );
     }
     unknown(name, known)
 }

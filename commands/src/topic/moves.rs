@@ -1,4 +1,4 @@
-//! `tidelog topic move`: partitions to other brokers (`kafka-reassign-partitions`).
+//! `tidelog topic move`: reassigns partitions to other brokers, like `kafka-reassign-partitions`.
 
 use crate::amounts;
 use crate::output::{Table, ids};
@@ -19,7 +19,7 @@ pub struct Move {
     /// TOPIC or TOPIC:PARTITION,...
     #[arg(required = true, value_parser = places, value_name = "TOPIC")]
     of: Vec<Places>,
-    /// Brokers of each partition, the preferred leader first
+    /// Target brokers for each partition, the preferred leader first
     #[arg(
         long,
         value_name = "BROKER,...",
@@ -27,19 +27,20 @@ pub struct Move {
         required_unless_present = "cancel"
     )]
     to: Vec<i32>,
-    /// Of the brokers in --to, each partition gets N, beginning one further than the partition
-    /// before; needed to change how many replicas there are
+    /// Give each partition N of the brokers in --to, assigned round-robin; required to change the
+    /// replication factor
     #[arg(long, value_name = "N", requires = "to", value_parser = clap::value_parser!(u16).range(1..))]
     replicas: Option<u16>,
-    /// Stop moves that are under way: the partitions stay where they were
+    /// Cancel reassignments in progress; the partitions keep their original replicas
     #[arg(long, conflicts_with = "to")]
     cancel: bool,
-    /// Wait for the end of the moves, so many seconds at most
+    /// Wait up to this many seconds for the reassignments to complete
     #[arg(long, value_name = "SECONDS", value_parser = amounts::seconds)]
     wait: Option<u64>,
 }
 
-/// The moves under way, of some partitions or of all; none in clusters that know no such thing.
+/// The reassignments in progress for some or all partitions; empty if the cluster does not support
+/// listing them.
 pub async fn moving(
     admin: &Admin,
     of: Option<&[TopicPartition]>,
@@ -50,7 +51,7 @@ pub async fn moving(
     }
 }
 
-/// From and to which brokers each partition goes.
+/// The source and target replicas of each partition.
 type Plan = BTreeMap<TopicPartition, (Vec<i32>, Vec<i32>)>;
 
 impl Move {
@@ -60,7 +61,10 @@ impl Move {
         let under_way = admin.list_reassignments(Some(&asked)).await?;
         let plan = if self.cancel {
             if under_way.is_empty() {
-                bail!("nothing moves there; `tidelog cluster status` shows what does");
+                bail!(
+                    "these partitions are not being reassigned; `tidelog cluster status` shows \
+                     the reassignments in progress"
+                );
             }
             let back = |one: &Reassignment| (one.partition.clone(), (one.to(), one.from()));
             under_way.iter().map(back).collect()
@@ -94,8 +98,8 @@ impl Move {
             && !left.is_empty()
         {
             bail!(
-                "{} partitions still move after {limit} s; `tidelog cluster status` shows them, \
-                 `tidelog topic move ... --cancel` stops them",
+                "{} partitions are still being reassigned after {limit} s; `tidelog cluster \
+                 status` shows them, and `tidelog topic move ... --cancel` cancels them",
                 left.len()
             );
         }
@@ -130,7 +134,7 @@ impl Move {
     }
 }
 
-/// The replicas of each place, without those that a move under way only adds.
+/// The replicas of each partition, excluding those that a reassignment is still adding.
 async fn replicas(
     admin: &Admin,
     places: &BTreeSet<TopicPartition>,
@@ -149,7 +153,7 @@ async fn replicas(
 }
 
 /// # Errors
-/// When a partition would have another number of replicas without that being asked for.
+/// Fails if a partition's replication factor would change without `--replicas`.
 fn plan(
     before: BTreeMap<TopicPartition, Vec<i32>>,
     brokers: &[i32],
@@ -159,7 +163,7 @@ fn plan(
         && replicas > brokers.len()
     {
         bail!(
-            "--replicas {replicas} are more than the {} brokers of --to",
+            "--replicas {replicas} exceeds the {} brokers in --to",
             brokers.len()
         );
     }
@@ -171,7 +175,8 @@ fn plan(
                 from_turn.take(replicas).copied().collect()
             }
             None if from.len() != brokers.len() => bail!(
-                "{place} has {} replicas and --to names {} brokers; --replicas {} changes that",
+                "{place} has {} replicas, but --to names {} brokers; add --replicas {} to \
+                 change the replication factor",
                 from.len(),
                 brokers.len(),
                 brokers.len()
@@ -183,7 +188,7 @@ fn plan(
     Ok(plan)
 }
 
-/// Waits until none of these moves; returns those that still do when the time is over.
+/// Waits until these partitions are reassigned, and returns those still in progress at the timeout.
 async fn wait(
     admin: &Admin,
     places: Vec<TopicPartition>,

@@ -1,10 +1,10 @@
-//! What was meant by a topic's name that is unknown.
+//! Expands topic patterns and suggests corrections for unknown topic names.
 
 use crate::places::pattern::{is_pattern, matches};
 use anyhow::{Error, Result, anyhow, bail};
 use tidelog_client::{Admin, Error as ClientError};
 
-/// The same error, but where a topic is unknown with the one that may have been meant.
+/// Adds a similar existing name to an unknown-topic error. Other errors are unchanged.
 pub async fn suggest(admin: &Admin, error: Error) -> Error {
     let Some(ClientError::UnknownTopic { topic }) = error.downcast_ref() else {
         return error;
@@ -17,10 +17,10 @@ pub async fn suggest(admin: &Admin, error: Error) -> Error {
     }
 }
 
-/// Patterns with the names that fit them in their place.
+/// Replaces each pattern with the names that match it.
 ///
 /// # Errors
-/// When none does.
+/// Fails if a pattern matches no topic.
 pub async fn expand(admin: &Admin, names: &[String]) -> Result<Vec<String>> {
     let mut expanded = Vec::new();
     for name in names {
@@ -40,15 +40,15 @@ async fn fitting(admin: &Admin, pattern: &str) -> Result<Vec<String>> {
         .filter(|t| !t.internal && matches(pattern, &t.name));
     let fitting: Vec<String> = fitting.map(|topic| topic.name.clone()).collect();
     if fitting.is_empty() {
-        bail!("no topic matches {pattern:?}; `tidelog topic list` shows those there are");
+        bail!("no topic matches {pattern:?}; `tidelog topic list` shows the existing topics");
     }
     Ok(fitting)
 }
 
-/// For what cannot be undone: who means several topics names them.
+/// Rejects patterns, because irreversible operations require explicit names.
 ///
 /// # Errors
-/// When a pattern is among the names; it tells those that fit.
+/// Fails if a name is a pattern, and lists the topics that match it.
 pub async fn refuse_patterns(admin: &Admin, names: &[String]) -> Result<()> {
     const SHOWN_MAX: usize = 20;
     if let Some(name) = names.iter().find(|name| is_pattern(name)) {
@@ -60,7 +60,7 @@ pub async fn refuse_patterns(admin: &Admin, names: &[String]) -> Result<()> {
         };
         let shown = &fitting[..fitting.len().min(SHOWN_MAX)];
         bail!(
-            "{name:?} is a pattern, and topics are deleted by their names; it fits {}: {}{more}",
+            "{name:?} is a pattern, but topics must be deleted by name; it matches {}: {}{more}",
             fitting.len(),
             shown.join(" ")
         );
@@ -68,17 +68,17 @@ pub async fn refuse_patterns(admin: &Admin, names: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// Tells that there is no such topic, and which may have been meant.
+/// The message for an unknown topic, with a suggestion if a name is similar.
 pub fn unknown(name: &str, known: &[&str]) -> String {
     match similar(name, known) {
         Some(similar) => format!("topic {name:?} does not exist; did you mean {similar:?}?"),
         None => {
-            format!("topic {name:?} does not exist; `tidelog topic list` shows those that do")
+            format!("topic {name:?} does not exist; `tidelog topic list` shows the existing topics")
         }
     }
 }
 
-/// The name that differs by a slip of the fingers: one letter in three, letters' case aside.
+/// The closest name that could be a typo: at most one edit per three characters, ignoring case.
 pub fn similar<'a>(name: &str, known: &[&'a str]) -> Option<&'a str> {
     let typed = name.to_lowercase();
     let length = typed.chars().count();
@@ -100,6 +100,8 @@ mod tests {
         for far in ["nosuch", "logs", "b", "", "order-events"] {
             assert_eq!(similar(far, &known), None, "{far}");
         }
-        assert!(unknown("nosuch", &known).ends_with("`tidelog topic list` shows those that do"));
+        assert!(
+            unknown("nosuch", &known).ends_with("`tidelog topic list` shows the existing topics")
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Where a new password comes from. Not from the command line: other users of the machine see that.
+//! Sources of a new password. The command line is not one, because other users of the machine can
+//! see it.
 
 use crate::interrupts::Interrupts;
 use anyhow::{Context, Result, bail};
@@ -9,15 +10,15 @@ use std::io::{BufReader, IsTerminal, Read, stdin};
 use std::path::PathBuf;
 use tidelog_text::first_line;
 
-/// The exit code of what Ctrl-C ended, as shells have it.
+/// The conventional shell exit code after Ctrl-C.
 const INTERRUPTED: i32 = 130;
 
 #[derive(Debug, Args)]
 pub(super) struct Password {
-    /// A file whose first line is the password
+    /// File whose first line is the password
     #[arg(long, value_name = "FILE", conflicts_with = "generate")]
     password_file: Option<PathBuf>,
-    /// Make a password, and print it
+    /// Generate a password and print it
     #[arg(long)]
     pub(super) generate: bool,
 }
@@ -36,54 +37,53 @@ impl Password {
             None => first_line(stdin().lock()).context("read the password")?,
         };
         if password.is_empty() {
-            bail!(
-                "the password is empty; type one, give --password-file FILE, or let --generate make \
-                 one"
-            );
+            bail!("the password is empty; enter one, or use --password-file FILE or --generate");
         }
         if password.trim() != password {
-            eprintln!("tidelog: the password begins or ends with a blank, which is part of it");
+            eprintln!(
+                "tidelog: the password starts or ends with whitespace, which is kept as part \
+                 of it"
+            );
         }
         Ok(password)
     }
 }
 
-/// 24 letters and digits of 32 each, 120 bits: nobody guesses that, and nobody takes one for
-/// another.
+/// 24 characters from an alphabet of 32 that omits look-alikes, for 120 bits of entropy.
 fn generated() -> Result<String> {
     const SIGNS: &[u8; 32] = b"abcdefghjkmnpqrstuvwxyz023456789";
     let mut random = [0; 24];
     File::open("/dev/urandom")
         .and_then(|mut source| source.read_exact(&mut random))
-        .context("make a password")?;
+        .context("generate a password")?;
     let signs = random.iter().map(|byte| SIGNS[usize::from(byte % 32)]);
     Ok(signs.map(char::from).collect())
 }
 
-/// A terminal that does not show what is typed, until it is dropped.
+/// Disables terminal echo until dropped.
 struct Silent(Termios);
 
 impl Silent {
     fn new() -> Result<Silent> {
-        let before = tcgetattr(stdin()).context("look at the terminal")?;
+        let before = tcgetattr(stdin()).context("read the terminal attributes")?;
         let mut silent = before.clone();
         silent.local_modes.remove(LocalModes::ECHO);
         silent.local_modes.insert(LocalModes::ECHONL);
-        tcsetattr(stdin(), OptionalActions::Flush, &silent).context("hide what is typed")?;
+        tcsetattr(stdin(), OptionalActions::Flush, &silent).context("disable terminal echo")?;
         Ok(Silent(before))
     }
 }
 
 impl Drop for Silent {
     fn drop(&mut self) {
-        // A terminal that is gone has nothing to show.
+        // If the terminal is gone, there is nothing to restore.
         let _ = tcsetattr(stdin(), OptionalActions::Now, &self.0);
     }
 }
 
-/// Asks twice, as nobody sees a slip of the fingers.
+/// Prompts twice, because typos are invisible without echo.
 async fn ask(user: &str) -> Result<String> {
-    // Ctrl-C would otherwise leave a terminal that shows nothing.
+    // Restore echo on Ctrl-C, which would otherwise leave it disabled.
     let silent = Silent::new()?;
     let before = Silent(silent.0.clone());
     let mut interrupts = Interrupts::new()?;
@@ -101,9 +101,9 @@ async fn ask(user: &str) -> Result<String> {
             stdin().read_line(&mut line).context("read the password")?;
             Ok(first_line(line.as_bytes())?)
         };
-        let password = line(format!("new password of {user}"))?;
-        if !password.is_empty() && line("once more".to_owned())? != password {
-            bail!("those were two different passwords; nothing is changed");
+        let password = line(format!("new password for {user}"))?;
+        if !password.is_empty() && line("repeat the password".to_owned())? != password {
+            bail!("the passwords do not match; nothing was changed");
         }
         Ok(password)
     });
