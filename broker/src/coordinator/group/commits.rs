@@ -1,4 +1,4 @@
-//! OffsetCommit, OffsetFetch, OffsetDelete, and how offsets end.
+//! OffsetCommit, OffsetFetch, OffsetDelete, and offset expiration.
 
 use super::classic::{ClassicGroup, State};
 use super::offsets::Committed;
@@ -7,13 +7,13 @@ use super::{Effects, Group, GroupShard, Timer, Turn, records};
 use kafka_protocol::error::ResponseError;
 use std::collections::BTreeSet;
 
-/// An offset as OffsetFetch tells it.
+/// An offset as returned by OffsetFetch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FetchedOffset {
     pub partition: i32,
-    /// `None`: nothing is committed.
+    /// `None` if no offset is committed.
     pub committed: Option<Committed>,
-    /// An open transaction may change it, and the caller does not want such.
+    /// An open transaction may change the offset, and the caller requires stable offsets.
     pub unstable: bool,
 }
 
@@ -21,7 +21,7 @@ pub struct FetchedOffset {
 pub type FetchedTopic = (String, Vec<FetchedOffset>);
 
 impl GroupShard {
-    /// Commits offsets; the partitions exist, as far as the caller knows.
+    /// Commits offsets. The caller has checked that the partitions exist.
     pub(super) fn commit(
         &mut self,
         turn: &Turn,
@@ -60,11 +60,11 @@ impl GroupShard {
         Ok(outcomes)
     }
 
-    /// Whether the commit may be; a member's commit is also a sign of life.
+    /// Validates a commit. A member's commit also renews its session.
     fn check_commit(&mut self, turn: &Turn, request: &CommitRequest) -> Outcome {
         let Some(group) = self.groups.get(&request.group) else {
             if request.generation >= 0 {
-                // Clients before version 9 do not know the better error.
+                // Clients before version 9 do not know the more specific error.
                 return Err(if request.version >= 9 {
                     ResponseError::GroupIdNotFound
                 } else {
@@ -91,7 +91,7 @@ impl GroupShard {
         Ok(())
     }
 
-    /// Reads committed offsets. A group that is not there has none.
+    /// Reads committed offsets. An unknown group has none.
     pub(super) fn fetch(&self, request: &FetchRequest) -> Result<Vec<FetchedTopic>, ResponseError> {
         let group = request.group.as_str();
         if let (Some((member, epoch)), Some(group)) = (&request.member, self.groups.get(group)) {
@@ -124,7 +124,7 @@ impl GroupShard {
         Ok(all)
     }
 
-    /// Deletes offsets of topics nobody in the group is subscribed to.
+    /// Deletes the offsets of topics that no member of the group subscribes to.
     pub(super) fn delete_offsets(
         &mut self,
         id: &str,
@@ -164,8 +164,8 @@ impl GroupShard {
         effects.write(records::offset_tombstone(group, topic, partition));
     }
 
-    /// Deletes a group without members, with its offsets. What a share group has done in its topics
-    /// has to be forgotten before.
+    /// Deletes an empty group and its offsets. A share group's partition state must have been
+    /// deleted first.
     pub(super) fn delete_group(&mut self, id: &str, effects: &mut Effects<Answer>) -> Outcome {
         let group = self.groups.get(id).ok_or(ResponseError::GroupIdNotFound)?;
         let uses_topics = matches!(group, Group::Share(group) if !group.topics().is_empty());
@@ -179,7 +179,7 @@ impl GroupShard {
         Ok(())
     }
 
-    /// Topics were deleted: nobody needs their offsets.
+    /// Deletes the offsets of deleted topics.
     pub(super) fn topics_deleted(
         &mut self,
         deleted: &BTreeSet<&str>,
@@ -200,7 +200,7 @@ impl GroupShard {
         }
     }
 
-    /// Forgets expired offsets, and groups that have neither members nor offsets any more.
+    /// Deletes expired offsets, and groups that have neither members nor offsets left.
     pub(super) fn expire_offsets(&mut self, turn: &Turn, effects: &mut Effects<Answer>) {
         let ids: BTreeSet<String> = self.groups.keys().cloned().collect();
         for id in ids {
@@ -215,7 +215,7 @@ impl GroupShard {
         }
     }
 
-    /// The group's expired offsets, and whether those are all it has.
+    /// The group's expired offsets, and whether all of its offsets have expired.
     fn expired_offsets(&self, turn: &Turn, id: &str) -> (Vec<(String, i32)>, bool) {
         let retention = self.config.offsets_retention_ms;
         let mut expired = Vec::new();

@@ -1,11 +1,12 @@
-//! Consumer groups and committed offsets: the shard of a partition of `__consumer_offsets`.
+//! The group coordinator: the shard of one partition of `__consumer_offsets`, with its groups and
+//! committed offsets.
 //!
-//! [`GroupShard`] owns the groups, [`offsets`] and timers, and gives each request to the group it
-//! is for. Each protocol has a room: [`classic`], [`consumer`] (KIP-848), [`streams`] (KIP-1071)
-//! and [`share`] (KIP-932); [`protocol`] has what they have in common. `migrate` goes from the classic protocol
-//! to that of consumer groups and back, `commits` has what has to do with offsets, `records` the
-//! formats on disk. State that must survive is changed together with the record that says so, and
-//! [`Shard::replay`] makes the same change from the record.
+//! [`GroupShard`] owns the groups, [`offsets`] and timers, and dispatches each request to its
+//! group. Each protocol has a module: [`classic`], [`consumer`] (KIP-848), [`streams`] (KIP-1071)
+//! and [`share`] (KIP-932); [`protocol`] is their common interface. `migrate` converts groups
+//! between the classic and consumer protocols, `commits` handles offset requests, and `records` has
+//! the stored formats. Durable state is always changed together with the record that describes the
+//! change, and [`Shard::replay`] makes the same change from that record.
 
 pub mod classic;
 mod commits;
@@ -57,9 +58,9 @@ pub struct GroupConfig {
     pub offsets_retention_ms: i64,
     /// `offsets.retention.check.interval.ms`
     pub retention_check_ms: i64,
-    /// `offset.metadata.max.bytes`, which Kafka counts in characters.
+    /// `offset.metadata.max.bytes`, which Kafka measures in characters.
     pub metadata_max_chars: usize,
-    /// What the broker says of consumer, streams and share groups.
+    /// The broker's settings for consumer, streams and share groups.
     pub fixed: Arc<FixedValues>,
 }
 
@@ -78,30 +79,31 @@ impl GroupConfig {
         }
     }
 
-    /// Whether a text may be committed with an offset. Records have room for so many bytes.
+    /// Whether `text` may be committed as offset metadata. Its length in bytes must also fit the
+    /// record format.
     fn takes_metadata(&self, text: &str) -> bool {
-        // Java's characters.
+        // Java counts UTF-16 code units.
         let chars = text.encode_utf16().count();
         chars <= self.metadata_max_chars && i16::try_from(text.len()).is_ok()
     }
 }
 
-/// What a deadline of the shard is for.
+/// The timers of a group shard.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Timer {
-    /// A member has to show that it lives.
+    /// The session timeout of a classic member.
     Session { group: String, member: String },
-    /// The members of a classic group have to have joined.
+    /// The deadline for the members of a classic group to join.
     Join { group: String },
-    /// They have to have synced.
+    /// The deadline for the members of a classic group to sync.
     Sync { group: String },
-    /// Some member of a group of another protocol has to have done something.
+    /// The earliest member deadline of a consumer, streams or share group.
     Members { group: String },
-    /// Offsets are looked through for expired ones.
+    /// The periodic check for expired offsets.
     Expiry,
 }
 
-/// What the functions of one turn share.
+/// The context shared by the functions of one turn.
 pub struct Ctx<'a> {
     pub turn: &'a Turn,
     pub config: &'a GroupConfig,
@@ -116,7 +118,7 @@ pub struct GroupShard {
     offsets: Offsets,
     producers: transactions::Producers,
     timers: Timers<Timer>,
-    /// The image topics were last compared with, to notice deleted ones.
+    /// The previous metadata image, for detecting deleted topics.
     image: Arc<MetadataImage>,
 }
 
@@ -132,7 +134,8 @@ impl GroupShard {
         }
     }
 
-    /// The parts a request of a classic group works on; `None` when there is no such group.
+    /// A classic group and the context for a request to it, or `None` if there is no such classic
+    /// group.
     fn classic<'a>(
         &'a mut self,
         turn: &'a Turn,
@@ -172,13 +175,13 @@ impl GroupShard {
                 return;
             }
             _ if !request.member_id.is_empty() => {
-                // It was a member of something that is gone.
+                // The member belonged to a group that no longer exists.
                 let answer =
                     classic::join_error(&request.member_id, ResponseError::UnknownMemberId);
                 effects.answer(token, Answer::Join(answer));
                 return;
             }
-            // There is no group, or nobody in it: whoever comes next decides about the protocol.
+            // The group is missing or empty, so the next member to join determines the protocol.
             _ => {
                 self.drop_group(&request.group, effects);
                 let group = ClassicGroup::new(&request.group, turn.now_ms);
@@ -249,7 +252,7 @@ impl GroupShard {
         self.timers.schedule(Timer::Expiry, at);
     }
 
-    /// Sets the timer of a group's members to the first deadline.
+    /// Sets the group's member timer to the earliest member deadline.
     fn watch(&mut self, id: &str) {
         let deadline = self.groups.get(id).and_then(|g| g.next_deadline());
         let key = Timer::Members {
@@ -261,7 +264,7 @@ impl GroupShard {
         }
     }
 
-    /// Forgets a group that has no members, and writes so when the log knows it.
+    /// Removes an empty group, and writes tombstones if it has records in the log.
     fn drop_group(&mut self, id: &str, effects: &mut Effects<Answer>) {
         let Some(group) = self.groups.remove(id) else {
             return;
@@ -306,7 +309,7 @@ impl Shard for GroupShard {
             }
             Key::Group { group } => match record.value {
                 None => {
-                    // It may have got another protocol.
+                    // The group may have been converted to another protocol.
                     if let Some(Group::Classic(_)) = self.groups.get(&group) {
                         self.groups.remove(&group);
                     }
@@ -335,7 +338,7 @@ impl Shard for GroupShard {
     fn loaded(&mut self, turn: &Turn, effects: &mut Effects<Answer>) {
         self.image = turn.image.clone();
         let with_offsets = self.offsets.groups();
-        // Simple groups are as long as their offsets are.
+        // A simple group exists only as long as it has offsets.
         self.groups.retain(|id, group| match group {
             Group::Classic(group) => group.stored || with_offsets.contains(id.as_str()),
             _ => true,
@@ -398,7 +401,7 @@ impl Shard for GroupShard {
             }
             Request::ConsumerHeartbeat(heartbeat) => {
                 let answer = self.consumer_heartbeat(turn, &heartbeat, effects);
-                // Not what a leader that has been replaced would still give out.
+                // A deposed leader must not send assignments.
                 let tells = answer.assignment.is_some();
                 let answer = Answer::ConsumerHeartbeat(answer);
                 if tells {
@@ -494,12 +497,12 @@ impl Shard for GroupShard {
 
     fn metadata_changed(&mut self, turn: &Turn, effects: &mut Effects<Answer>) {
         let before = std::mem::replace(&mut self.image, turn.image.clone());
-        // Among thousands of topics nobody looks for those that are gone unless there are some.
+        // Avoid scanning thousands of topics unless one may have been deleted.
         if !turn.image.may_have_deleted_since(&before) {
             return;
         }
-        // A topic that was there and is gone was deleted by a command; one that was never seen may
-        // only be news that this broker has not got yet.
+        // A topic that was in the previous image and is now missing was deleted. A topic that was
+        // never seen may only mean that this broker's metadata is behind.
         let deleted: BTreeSet<&str> = before
             .topics
             .values()

@@ -9,7 +9,8 @@ fn text(s: &str) -> StrBytes {
     StrBytes::from_string(s.to_owned())
 }
 
-/// A group as DescribeGroups tells of it; what members subscribe to only when it is stable.
+/// Describes a group for DescribeGroups. Member subscriptions are included only if the group is
+/// stable.
 pub fn described(group: &ClassicGroup) -> DescribedGroup {
     let stable = group.state == State::Stable;
     let protocol = group.protocol.as_deref().filter(|_| stable);
@@ -30,8 +31,8 @@ pub fn described(group: &ClassicGroup) -> DescribedGroup {
         .with_members(members.collect())
 }
 
-/// A group that is not there: as in Kafka, dead rather than an error (the handler adds one from
-/// version 6 on).
+/// Describes a group that does not exist. As in Kafka, it is reported as dead instead of with an
+/// error; the handler adds the error from version 6 on.
 pub fn unknown_group(id: &str) -> DescribedGroup {
     DescribedGroup::default()
         .with_group_id(GroupId(text(id)))

@@ -6,23 +6,23 @@ use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-/// Protocol type of consumers, whose subscriptions the broker can read.
+/// The protocol type of consumers, whose subscriptions the broker can decode.
 const CONSUMER: &str = "consumer";
 
-/// Where a group is in its life.
+/// The state of a classic group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum State {
-    /// No members; offsets may be left.
+    /// No members; offsets may remain.
     Empty,
-    /// Members are asked to join again.
+    /// Waiting for the members to rejoin.
     PreparingRebalance,
-    /// All have joined; the leader's assignment is awaited.
+    /// All members have joined; waiting for the leader's assignment.
     CompletingRebalance,
     Stable,
 }
 
 impl State {
-    /// As Kafka's tools show it.
+    /// The name that Kafka's tools show.
     pub fn name(self) -> &'static str {
         match self {
             State::Empty => "Empty",
@@ -33,7 +33,7 @@ impl State {
     }
 }
 
-/// One member.
+/// A member of a classic group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
     pub id: String,
@@ -46,35 +46,36 @@ pub struct Member {
     /// Name and metadata of each protocol (assignor), the preferred one first.
     pub protocols: Vec<(String, Bytes)>,
     pub assignment: Bytes,
-    /// Its parked JoinGroup.
+    /// The member's parked JoinGroup request.
     pub joining: Option<Token>,
-    /// Its parked SyncGroup.
+    /// The member's parked SyncGroup request.
     pub syncing: Option<Token>,
-    /// Has not been told its member id yet, so it cannot send heartbeats.
+    /// The member has not received its member id yet, so it cannot send heartbeats.
     pub is_new: bool,
 }
 
 impl Member {
-    /// Metadata for a protocol; empty when it has none.
+    /// The member's metadata for `protocol`; empty if it does not support the protocol.
     pub fn metadata(&self, protocol: &str) -> Bytes {
         let found = self.protocols.iter().find(|(name, _)| name == protocol);
         found.map_or(Bytes::new(), |(_, metadata)| metadata.clone())
     }
 
-    /// Whether it is known to be alive without a heartbeat: its request is parked here.
+    /// Whether the member has a parked request, and is therefore considered alive without
+    /// heartbeats.
     pub fn is_waiting(&self) -> bool {
         !self.is_new && (self.joining.is_some() || self.syncing.is_some())
     }
 }
 
-/// A classic group. A *simple* group, made by commits alone, has no protocol type.
+/// A classic group. A *simple* group, created only by offset commits, has no protocol type.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClassicGroup {
     pub id: String,
     pub state: State,
-    /// The rebalance under way is the first since the group was empty.
+    /// Whether the current rebalance is the first since the group was empty.
     pub from_empty: bool,
-    /// When it came into its state, in milliseconds since 1970.
+    /// When the group entered its state, in milliseconds since the Unix epoch.
     pub state_ms: Option<i64>,
     pub protocol_type: Option<String>,
     pub protocol: Option<String>,
@@ -83,17 +84,17 @@ pub struct ClassicGroup {
     pub members: BTreeMap<String, Member>,
     /// Member id by instance id.
     pub static_members: HashMap<String, String>,
-    /// Ids given out for the second JoinGroup (KIP-394).
+    /// Member ids that were issued and await their second JoinGroup (KIP-394).
     pub pending_join: BTreeSet<String>,
     /// Members that have joined this generation and not synced yet.
     pub pending_sync: BTreeSet<String>,
-    /// Topics of all members, where the broker can read their subscriptions.
+    /// The topics that any member subscribes to, if the broker can decode the subscriptions.
     pub subscribed: Option<BTreeSet<String>>,
-    /// A member has come while the initial rebalance waits for more.
+    /// Whether a member joined during the current initial rebalance delay.
     pub new_member_added: bool,
-    /// What is left of the initial rebalance's delay, after the part that runs now.
+    /// The remaining initial rebalance delay after the current period.
     pub initial_delay_left_ms: i64,
-    /// A record of it is in the log, which a tombstone has to remove.
+    /// Whether the log has a record of the group, so that deleting it needs a tombstone.
     pub stored: bool,
 }
 
@@ -119,7 +120,7 @@ impl ClassicGroup {
         }
     }
 
-    /// As it was when its record was written.
+    /// Restores a group from its record.
     pub fn from_stored(id: &str, stored: StoredGroup) -> ClassicGroup {
         let mut group = ClassicGroup::new(id, 0);
         let protocol = stored.protocol.clone().unwrap_or_default();
@@ -160,7 +161,7 @@ impl ClassicGroup {
         group
     }
 
-    /// The record of its present generation, with the members' assignments.
+    /// The record of the current generation, with the members' assignments.
     pub fn to_stored(&self) -> StoredGroup {
         let protocol = self.protocol.as_deref().unwrap_or_default();
         let members = self.members.values().map(|member| StoredMember {
@@ -207,7 +208,7 @@ impl ClassicGroup {
         self.members.insert(member.id.clone(), member);
     }
 
-    /// Removes a member, or an id that was given out.
+    /// Removes a member or a pending member id.
     pub fn remove(&mut self, id: &str) -> Option<Member> {
         let removed = self.members.remove(id);
         if let Some(instance) = removed.as_ref().and_then(|m| m.instance_id.as_ref())
@@ -234,8 +235,8 @@ impl ClassicGroup {
         self.pending_join.is_empty() && self.members.values().all(|m| m.joining.is_some())
     }
 
-    /// When the leader has not joined again, another member that has becomes leader. False: nobody
-    /// has joined.
+    /// If the leader has not rejoined, elects a member that has. Returns `false` if no member has
+    /// joined.
     pub fn elect_joined_leader(&mut self) -> bool {
         let Some(leader) = self.leader.as_ref().and_then(|l| self.members.get(l)) else {
             return false;
@@ -253,14 +254,13 @@ impl ClassicGroup {
         }
     }
 
-    /// The longest time any member wants to be waited for.
+    /// The maximum rebalance timeout of all members.
     pub fn rebalance_timeout_ms(&self) -> i64 {
         let timeouts = self.members.values().map(|m| m.rebalance_timeout_ms);
         i64::from(timeouts.max().unwrap_or(0).max(0))
     }
 
-    /// Whether a member with these protocols could be in the group: one of them all others have
-    /// too.
+    /// Whether a member with these protocols may join: all other members must support one of them.
     pub fn supports(&self, protocol_type: &str, protocols: &[(String, Bytes)]) -> bool {
         if self.state == State::Empty {
             return !protocol_type.is_empty() && !protocols.is_empty();
@@ -274,7 +274,7 @@ impl ClassicGroup {
         self.members.values().all(has)
     }
 
-    /// The protocol most members prefer among those that all have.
+    /// The protocol that most members prefer among those that all support.
     pub fn select_protocol(&self) -> Option<String> {
         let mut votes: BTreeMap<&str, usize> = BTreeMap::new();
         for member in self.members.values() {
@@ -289,7 +289,7 @@ impl ClassicGroup {
             .map(|(name, _)| name.to_owned())
     }
 
-    /// Begins the next generation with the members there are.
+    /// Starts the next generation with the current members.
     pub fn next_generation(&mut self, now_ms: i64) {
         self.generation = self.generation.wrapping_add(1).max(1);
         self.pending_sync.clear();
@@ -323,7 +323,8 @@ impl ClassicGroup {
         Some(topics)
     }
 
-    /// Whether offsets of the topic may be in use; unknown subscriptions count as such.
+    /// Whether the topic's offsets may be in use. Subscriptions that cannot be decoded count as
+    /// subscribed.
     pub fn is_subscribed(&self, topic: &str) -> bool {
         match &self.subscribed {
             Some(topics) => topics.contains(topic),
@@ -331,7 +332,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether the member exists and is who it says it is.
+    /// Checks that the member exists and that its instance id maps to its member id.
     pub fn check_member(&self, id: &str, instance_id: Option<&str>) -> Result<(), ResponseError> {
         if let Some(instance) = instance_id {
             match self.static_members.get(instance) {
@@ -347,7 +348,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether a member may commit offsets now; `transactional` for TxnOffsetCommit.
+    /// Checks whether a member may commit offsets now. `transactional` is set for TxnOffsetCommit.
     pub fn check_commit(
         &self,
         member: &str,
@@ -356,7 +357,7 @@ impl ClassicGroup {
         transactional: bool,
     ) -> Result<(), ResponseError> {
         if generation < 0 && self.state == State::Empty {
-            // An admin client, or a consumer that assigns its partitions itself.
+            // An admin client, or a consumer with manually assigned partitions.
             return Ok(());
         }
         if generation >= 0 || !member.is_empty() || instance_id.is_some() {
@@ -374,8 +375,8 @@ impl ClassicGroup {
     }
 }
 
-/// Topics of a consumer's subscription (`ConsumerProtocolSubscription`, whose version 0 is the
-/// prefix of all); `None` when it is none.
+/// The topics of a `ConsumerProtocolSubscription`, whose version 0 is a prefix of all later
+/// versions. Returns `None` if the bytes cannot be decoded.
 fn subscription_topics(metadata: &[u8]) -> Option<Vec<String>> {
     let mut reader = crate::coordinator::Reader::new(metadata);
     reader.i16().ok().filter(|version| *version >= 0)?;

@@ -12,18 +12,19 @@ use kafka_protocol::messages::JoinGroupResponse;
 use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
 use kafka_protocol::protocol::StrBytes;
 
-/// From this version on a new member first gets an id and joins again with it (KIP-394).
+/// From this version on, a new member first receives a member id and then joins again with it
+/// (KIP-394).
 const KNOWN_MEMBER_ID: i16 = 4;
-/// From this version on a leader may be told not to assign (KIP-814).
+/// From this version on, the coordinator can ask the leader to skip the assignment (KIP-814).
 const SKIP_ASSIGNMENT: i16 = 9;
-/// How long a member that was never told its id is kept.
+/// How long a member that has not received its id is kept.
 const NEW_MEMBER_TIMEOUT_MS: i64 = 5 * 60 * 1000;
 
 fn text(s: &str) -> StrBytes {
     StrBytes::from_string(s.to_owned())
 }
 
-/// A refusal; `member_id` is what the member is to believe its id to be.
+/// An error response. `member_id` is the id that the member should use.
 pub fn join_error(member_id: &str, error: ResponseError) -> JoinGroupResponse {
     JoinGroupResponse::default()
         .with_error_code(error.code())
@@ -36,7 +37,7 @@ pub fn answer_join(ctx: &mut Ctx<'_>, token: Token, answer: JoinGroupResponse) {
     ctx.effects.answer(token, Answer::Join(answer));
 }
 
-/// The group's present generation, as a member is told of it.
+/// The JoinGroup response for the group's current generation.
 pub fn joined(group: &ClassicGroup, member_id: &str, with_members: bool) -> JoinGroupResponse {
     let protocol = group.protocol.as_deref().unwrap_or_default();
     let members = group.members.values().filter(|_| with_members).map(|m| {
@@ -54,7 +55,7 @@ pub fn joined(group: &ClassicGroup, member_id: &str, with_members: bool) -> Join
         .with_members(members.collect())
 }
 
-/// Decides about a JoinGroup of a group that exists, or was just made for it.
+/// Handles a JoinGroup for a group that exists or was just created for it.
 pub fn join(ctx: &mut Ctx<'_>, group: &mut ClassicGroup, token: Token, request: JoinRequest) {
     if !has_room(group, &request.member_id, ctx.config.max_size) {
         remove_refused(ctx, group, &request.member_id);
@@ -81,8 +82,8 @@ fn has_room(group: &ClassicGroup, member_id: &str, max: usize) -> bool {
     let known = group.members.get(member_id);
     match group.state {
         State::Empty => true,
-        // Those that have joined count, so that the last to join again are left out when the group
-        // is too large.
+        // Count only members that have rejoined, so that the last ones to rejoin are excluded if
+        // the group is too large.
         State::PreparingRebalance => {
             known.is_some_and(|m| m.joining.is_some()) || group.joining_count() < max
         }
@@ -131,12 +132,13 @@ fn join_known(ctx: &mut Ctx<'_>, group: &mut ClassicGroup, token: Token, request
         .is_some_and(|m| m.protocols == request.protocols);
     match group.state {
         State::PreparingRebalance => update(ctx, group, token, request),
-        // It may not have received the answer to its first JoinGroup.
+        // The member may have missed the response to its first JoinGroup.
         State::CompletingRebalance if unchanged => {
             let answer = joined(group, &id, group.is_leader(&id));
             answer_join(ctx, token, answer);
         }
-        // A leader that joins has a reason: partitions of its topics have changed, for instance.
+        // A leader rejoins for a reason, such as a change in its topics' partitions, so only
+        // followers skip the rebalance.
         State::Stable if unchanged && !group.is_leader(&id) => {
             let answer = joined(group, &id, false);
             answer_join(ctx, token, answer);
@@ -170,13 +172,13 @@ fn add(
         is_new: true,
     };
     group.add(member, &request.protocol_type);
-    // It cannot send heartbeats while it waits, nor is its connection watched.
+    // The member cannot send heartbeats while it waits, and its connection is not monitored.
     expect_heartbeat(ctx, &group.id, &id, NEW_MEMBER_TIMEOUT_MS);
     rebalance_or_complete(ctx, group);
 }
 
-/// A member joins (again) with what it says now; an earlier JoinGroup of it that is still parked is
-/// answered, since its client has given it up.
+/// Updates a member from its new JoinGroup. An earlier JoinGroup that is still parked gets an
+/// error, because the client has abandoned it.
 fn take_over(ctx: &mut Ctx<'_>, member: &mut Member, token: Token, request: JoinRequest) {
     if let Some(earlier) = member.joining.replace(token) {
         answer_join(
@@ -198,8 +200,8 @@ fn update(ctx: &mut Ctx<'_>, group: &mut ClassicGroup, token: Token, request: Jo
     rebalance_or_complete(ctx, group);
 }
 
-/// A static member comes back with a new member id: whoever still uses the old one is fenced, and
-/// when nothing that matters has changed the group goes on without a rebalance.
+/// A static member rejoins with a new member id. Any client that still uses the old id is fenced.
+/// If nothing relevant has changed, the group continues without a rebalance.
 fn replace_static(
     ctx: &mut Ctx<'_>,
     group: &mut ClassicGroup,
@@ -212,7 +214,7 @@ fn replace_static(
     let version = request.version;
     let leader_before = group.leader.clone();
     let Some(mut member) = group.members.remove(old) else {
-        // Instance ids lead to members only.
+        // An instance id always maps to an existing member.
         answer_join(ctx, token, join_error("", ResponseError::UnknownMemberId));
         return;
     };
@@ -248,12 +250,12 @@ fn replace_static(
             if version >= SKIP_ASSIGNMENT {
                 answer.skip_assignment = leads;
             } else {
-                // An old client that takes itself for the leader would assign anew.
+                // An older client that sees itself as the leader would compute a new assignment.
                 answer.leader = text(&leader_before.unwrap_or_default());
             }
             answer_join(ctx, token, answer);
         }
-        // The old id may be in the leader's hands already.
+        // The leader may already have received the old id.
         State::Stable | State::CompletingRebalance => prepare_rebalance(ctx, group),
         State::PreparingRebalance | State::Empty => complete_if_all_joined(ctx, group),
     }

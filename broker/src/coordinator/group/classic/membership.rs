@@ -7,10 +7,10 @@ use super::rebalance::{
 use crate::coordinator::group::{Ctx, Leaving};
 use kafka_protocol::error::ResponseError;
 
-/// A sign of life.
+/// Handles a heartbeat and renews the member's session.
 ///
 /// # Errors
-/// What the member is to be told.
+/// Returns the error code for the response.
 pub fn heartbeat(
     ctx: &mut Ctx<'_>,
     group: &ClassicGroup,
@@ -30,7 +30,7 @@ pub fn heartbeat(
     }
 }
 
-/// Removes members; the result of each in order.
+/// Removes members, and returns the result for each in order.
 pub fn leave(
     ctx: &mut Ctx<'_>,
     group: &mut ClassicGroup,

@@ -1,8 +1,10 @@
-//! Groups of the classic protocol: the members join, one of them assigns, all sync.
+//! The classic group protocol: all members join, the leader computes the assignment, and all
+//! members sync.
 //!
-//! [`group`] is a group and its members as plain data; `rebalance` moves it from generation to
-//! generation; `join`, `sync`, `membership` (heartbeats and leaving) are the requests; `describe`
-//! tells of it. Rules and answers are those of Kafka's `ClassicGroup` and `GroupMetadataManager`.
+//! [`group`] holds a group and its members as plain data, and `rebalance` advances it from one
+//! generation to the next. `join`, `sync`, `membership` (Heartbeat and LeaveGroup) and `describe`
+//! handle the requests. Behaviour and responses follow Kafka's `ClassicGroup` and
+//! `GroupMetadataManager`.
 
 mod describe;
 pub mod group;

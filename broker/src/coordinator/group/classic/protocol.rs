@@ -1,4 +1,4 @@
-//! A classic group as the shard sees it.
+//! The shard's interface to a classic group.
 
 use super::group::{ClassicGroup, State};
 use crate::coordinator::group::offsets::Committed;
@@ -45,10 +45,10 @@ impl Protocol for ClassicGroup {
 
     fn ages_from(&self, offset: &Committed) -> Option<i64> {
         match (&self.protocol_type, self.state) {
-            // Commits alone: each offset for itself.
+            // In a simple group, each offset ages from its own commit time.
             (None, _) => Some(offset.commit_ms),
             (Some(_), State::Empty) => Some(self.state_ms.unwrap_or(offset.commit_ms)),
-            // Topics nobody is subscribed to any more.
+            // Offsets of topics that no member subscribes to any more.
             (Some(_), State::Stable)
                 if self.uses_consumer_protocol() && self.subscribed.is_some() =>
             {

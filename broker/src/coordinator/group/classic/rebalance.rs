@@ -1,4 +1,4 @@
-//! From generation to generation: waiting for members, completing the join, timers.
+//! Rebalancing: waiting for members, completing the join phase, and timers.
 
 use super::group::{ClassicGroup, Member, State};
 use super::join::{answer_join, join_error, joined};
@@ -42,7 +42,7 @@ fn sync_timer(group: &ClassicGroup) -> Timer {
     }
 }
 
-/// Answers every parked JoinGroup with an error.
+/// Fails every parked JoinGroup with `error`.
 pub fn answer_joins(ctx: &mut Ctx<'_>, group: &mut ClassicGroup, error: ResponseError) {
     for member in group.members.values_mut() {
         if let Some(token) = member.joining.take() {
@@ -51,7 +51,7 @@ pub fn answer_joins(ctx: &mut Ctx<'_>, group: &mut ClassicGroup, error: Response
     }
 }
 
-/// A change that needs a rebalance: begins one, or goes on with the one that already waits.
+/// Starts a rebalance after a change, or tries to complete the one in progress.
 pub fn rebalance_or_complete(ctx: &mut Ctx<'_>, group: &mut ClassicGroup) {
     if group.state == State::PreparingRebalance {
         complete_if_all_joined(ctx, group);
@@ -60,7 +60,8 @@ pub fn rebalance_or_complete(ctx: &mut Ctx<'_>, group: &mut ClassicGroup) {
     }
 }
 
-/// Completes the join when nobody is missing; the initial rebalance waits for its delay instead.
+/// Completes the join phase if all members have joined. The initial rebalance waits for its delay
+/// instead.
 pub fn complete_if_all_joined(ctx: &mut Ctx<'_>, group: &mut ClassicGroup) {
     let waiting = group.state == State::PreparingRebalance && !group.from_empty;
     if waiting && group.all_have_joined() {
@@ -80,7 +81,7 @@ pub fn prepare_rebalance(ctx: &mut Ctx<'_>, group: &mut ClassicGroup) {
     group.from_empty = group.state == State::Empty;
     group.enter(State::PreparingRebalance, ctx.turn.now_ms);
     if group.from_empty {
-        // More members of a new group are probably on their way.
+        // More members are likely to join a new group soon.
         let delay = ctx.config.initial_rebalance_delay_ms;
         group.new_member_added = false;
         group.initial_delay_left_ms = (group.rebalance_timeout_ms() - delay).max(0);
@@ -97,7 +98,7 @@ pub fn prepare_rebalance(ctx: &mut Ctx<'_>, group: &mut ClassicGroup) {
     }
 }
 
-/// The timer of the join: either more members may still be waited for, or it is time.
+/// Handles the join timer: either extends the initial delay or completes the join phase.
 pub fn finish_join(ctx: &mut Ctx<'_>, group: &mut ClassicGroup) {
     if group.state != State::PreparingRebalance {
         return;
@@ -109,7 +110,8 @@ pub fn finish_join(ctx: &mut Ctx<'_>, group: &mut ClassicGroup) {
     }
 }
 
-/// The delay of the initial rebalance has passed: again as long, while members keep coming.
+/// Handles the end of the initial rebalance delay, which is extended while new members keep
+/// joining.
 pub fn initial_delay_over(ctx: &mut Ctx<'_>, group: &mut ClassicGroup) {
     let left = group.initial_delay_left_ms;
     if !group.new_member_added || left == 0 {
@@ -125,7 +127,7 @@ pub fn initial_delay_over(ctx: &mut Ctx<'_>, group: &mut ClassicGroup) {
 
 fn complete_join(ctx: &mut Ctx<'_>, group: &mut ClassicGroup) {
     ctx.timers.cancel(&join_timer(group));
-    // Static members keep their place until their session runs out.
+    // Static members stay in the group until their sessions expire.
     let gone: Vec<String> = group
         .members
         .values()
@@ -137,7 +139,7 @@ fn complete_join(ctx: &mut Ctx<'_>, group: &mut ClassicGroup) {
         forget_session(ctx, &group.id, &id);
     }
     if !group.elect_joined_leader() && !group.members.is_empty() {
-        // Nobody has joined: wait on, until sessions run out or somebody comes.
+        // No member has joined. Keep waiting until one joins or the sessions expire.
         group.from_empty = false;
         let at = ctx.turn.clock_ms + group.rebalance_timeout_ms();
         ctx.timers.schedule(join_timer(group), at);
@@ -172,7 +174,7 @@ pub fn store(ctx: &mut Ctx<'_>, group: &mut ClassicGroup) {
         .write(records::group(&group.id, &group.to_stored()));
 }
 
-/// Members that have not synced in time are removed.
+/// Removes the members that have not synced in time.
 pub fn expire_sync(ctx: &mut Ctx<'_>, group: &mut ClassicGroup) {
     let completing = matches!(group.state, State::CompletingRebalance | State::Stable);
     if !completing || group.pending_sync.is_empty() {
@@ -185,7 +187,7 @@ pub fn expire_sync(ctx: &mut Ctx<'_>, group: &mut ClassicGroup) {
     prepare_rebalance(ctx, group);
 }
 
-/// A member has synced.
+/// Records that a member has synced.
 pub fn synced(ctx: &mut Ctx<'_>, group: &mut ClassicGroup, member: &str) {
     group.pending_sync.remove(member);
     if group.pending_sync.is_empty() {
@@ -193,7 +195,7 @@ pub fn synced(ctx: &mut Ctx<'_>, group: &mut ClassicGroup, member: &str) {
     }
 }
 
-/// A member's session has run out.
+/// Handles the expiry of a member's session.
 pub fn expire_member(ctx: &mut Ctx<'_>, group: &mut ClassicGroup, id: &str) {
     if group.pending_join.contains(id) {
         group.remove(id);
@@ -206,13 +208,13 @@ pub fn expire_member(ctx: &mut Ctx<'_>, group: &mut ClassicGroup, id: &str) {
     remove_member(ctx, group, id);
     match group.state {
         State::Stable | State::CompletingRebalance => prepare_rebalance(ctx, group),
-        // As in Kafka, a session that runs out cuts the initial delay short as well.
+        // As in Kafka, an expired session also ends the initial delay early.
         State::PreparingRebalance if group.all_have_joined() => complete_join(ctx, group),
         State::PreparingRebalance | State::Empty => {}
     }
 }
 
-/// Removes a member; a JoinGroup of it that is parked is told so.
+/// Removes a member and fails its parked requests.
 pub fn remove_member(ctx: &mut Ctx<'_>, group: &mut ClassicGroup, id: &str) {
     forget_session(ctx, &group.id, id);
     let Some(member) = group.remove(id) else {
@@ -226,7 +228,8 @@ pub fn remove_member(ctx: &mut Ctx<'_>, group: &mut ClassicGroup, id: &str) {
     }
 }
 
-/// The group was read from the log: its members have a whole session to show that they live.
+/// Called after the group is loaded from the log. Each member gets a full session timeout to send a
+/// heartbeat.
 pub fn loaded(ctx: &mut Ctx<'_>, group: &mut ClassicGroup) {
     let ids: Vec<String> = group.members.keys().cloned().collect();
     for id in &ids {

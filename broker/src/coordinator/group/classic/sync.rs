@@ -1,4 +1,4 @@
-//! SyncGroup: the leader hands in the assignment, everyone fetches their own part.
+//! SyncGroup: the leader submits the assignment, and each member receives its part.
 
 use super::group::{ClassicGroup, State};
 use super::rebalance::{expect_heartbeat_of, store, synced};
@@ -25,7 +25,7 @@ fn assigned(group: &ClassicGroup, member: &str) -> SyncGroupResponse {
         .with_assignment(assignment.unwrap_or_default())
 }
 
-/// Answers every parked SyncGroup.
+/// Responds to every parked SyncGroup.
 pub fn answer_syncs(ctx: &mut Ctx<'_>, group: &mut ClassicGroup, error: Option<ResponseError>) {
     let parked: Vec<(String, Token)> = group
         .members
@@ -84,7 +84,7 @@ pub fn sync(ctx: &mut Ctx<'_>, group: &mut ClassicGroup, token: Token, request: 
                 .get_mut(&id)
                 .and_then(|m| m.syncing.replace(token));
             if let Some(earlier) = earlier {
-                // Its client has given it up and asked again.
+                // The client has abandoned the earlier request and retried.
                 refuse_sync(ctx, earlier, ResponseError::RebalanceInProgress);
             }
             synced(ctx, group, &id);
@@ -95,7 +95,7 @@ pub fn sync(ctx: &mut Ctx<'_>, group: &mut ClassicGroup, token: Token, request: 
                     }
                 }
                 group.enter(State::Stable, ctx.turn.now_ms);
-                // Answers leave when the record is committed.
+                // The responses are sent once the record is committed.
                 store(ctx, group);
                 answer_syncs(ctx, group, None);
             }

@@ -1,9 +1,9 @@
-//! Members of a consumer group that still speak the classic protocol (KIP-848, online migration).
+//! Members of a consumer group that still use the classic protocol (KIP-848, online migration).
 //!
-//! To them JoinGroup, SyncGroup and Heartbeat are what ConsumerGroupHeartbeat is to the others:
-//! joining tells subscription and holdings and takes one step of reconciliation, syncing fetches
-//! the assignment, and a heartbeat is answered with `REBALANCE_IN_PROGRESS` when joining again
-//! would bring the member on. The generation is the member's epoch.
+//! For these members, JoinGroup, SyncGroup and Heartbeat replace ConsumerGroupHeartbeat. JoinGroup
+//! reports the subscription and owned partitions and performs one reconciliation step. SyncGroup
+//! fetches the assignment. Heartbeat returns `REBALANCE_IN_PROGRESS` when rejoining would advance
+//! the member. The generation is the member epoch.
 
 mod convert;
 mod embedded;
@@ -27,7 +27,7 @@ pub use join::{Join, Joined};
 /// Protocol type of all consumers.
 pub const PROTOCOL_TYPE: &str = "consumer";
 
-/// Who a request of the classic protocol is of.
+/// The member that sent a classic protocol request.
 #[derive(Debug, Clone, Copy)]
 pub struct Identity<'a> {
     pub member_id: &'a str,
@@ -35,12 +35,12 @@ pub struct Identity<'a> {
 }
 
 impl ConsumerGroup {
-    /// Whether everyone here speaks the classic protocol, so that the group could as well.
+    /// Whether all members use the classic protocol, so that the group could be downgraded.
     pub fn is_all_classic(&self) -> bool {
         !self.members.is_empty() && self.members.values().all(|m| m.metadata.classic.is_some())
     }
 
-    /// Serves SyncGroup: the assignment in the consumers' embedded format.
+    /// Handles SyncGroup, and returns the assignment in the consumer's embedded format.
     ///
     /// # Errors
     /// `UNKNOWN_MEMBER_ID`, `FENCED_INSTANCE_ID`, `ILLEGAL_GENERATION`,
@@ -59,7 +59,10 @@ impl ConsumerGroup {
         if protocol.0.is_some_and(|t| t != PROTOCOL_TYPE) || protocol.1.is_some_and(|p| p != name) {
             return Err(Refused::new(
                 ResponseError::InconsistentGroupProtocol,
-                format!("The protocol of member {id} is not the one its join was answered with."),
+                format!(
+                    "The protocol of member {id} does not match the one in its JoinGroup \
+                     response."
+                ),
             ));
         }
         let moving = member.current.state == MemberState::UnrevokedPartitions;
@@ -76,11 +79,11 @@ impl ConsumerGroup {
         Ok(assignment)
     }
 
-    /// Serves Heartbeat.
+    /// Handles Heartbeat.
     ///
     /// # Errors
-    /// `UNKNOWN_MEMBER_ID`, `FENCED_INSTANCE_ID`, `ILLEGAL_GENERATION`; `REBALANCE_IN_PROGRESS`
-    /// when the member is to join again.
+    /// `UNKNOWN_MEMBER_ID`, `FENCED_INSTANCE_ID`, `ILLEGAL_GENERATION`; `REBALANCE_IN_PROGRESS` if
+    /// the member must rejoin.
     pub fn classic_heartbeat(
         &mut self,
         cx: Context<'_>,
@@ -104,12 +107,12 @@ impl ConsumerGroup {
         Ok(())
     }
 
-    /// Serves one member of a LeaveGroup; its member id.
+    /// Validates one member of a LeaveGroup request, and returns its member id.
     ///
     /// # Errors
     /// `UNKNOWN_MEMBER_ID`, also for members of the consumer protocol; `FENCED_INSTANCE_ID`.
     pub fn check_classic_leave(&self, who: Identity<'_>) -> Result<String, Refused> {
-        // Administrators name static members by their instance ids alone.
+        // Administrators identify static members by instance id only.
         let owner = who.instance_id.and_then(|i| self.static_member(i));
         let who = match owner {
             Some(owner) if who.member_id.is_empty() => Identity {
@@ -136,13 +139,13 @@ impl ConsumerGroup {
         Ok((who.member_id.to_owned(), member, classic))
     }
 
-    /// Whether there is a newer target assignment than the member's, or will be when it joins
-    /// again.
+    /// Whether the target assignment is newer than the member's, or will be once the member
+    /// rejoins.
     fn has_news_for(&self, cx: Context<'_>, member: &Member) -> bool {
         member.current.epoch < self.target_epoch || self.is_target_due(cx)
     }
 
-    /// Whether all that the member still lacks is held by others.
+    /// Whether the member is waiting for partitions that other members still own.
     fn waits_for_others(&self, id: &str, member: &Member) -> bool {
         self.target.get(id).is_some_and(|target| {
             target.iter().any(|(topic, partitions)| {
@@ -154,15 +157,15 @@ impl ConsumerGroup {
         })
     }
 
-    /// The member has to join within its rebalance timeout, counted from the first time it was
-    /// told.
+    /// Requires the member to rejoin within its rebalance timeout, measured from the first time it
+    /// was asked to.
     fn await_join(&mut self, id: &str, cx: Context<'_>, timeout_ms: i32) {
         let deadline = cx.turn.clock_ms + i64::from(timeout_ms);
         let timers = self.timers.entry(id.to_owned()).or_default();
         timers.join.get_or_insert(deadline);
     }
 
-    /// Removes members at the request of LeaveGroup.
+    /// Removes members for a LeaveGroup request.
     pub fn classic_leave(&mut self, cx: Context<'_>, ids: &[String], changes: &mut Vec<Change>) {
         if !ids.is_empty() {
             self.fence(cx.turn, ids, changes);

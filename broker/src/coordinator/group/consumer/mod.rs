@@ -1,20 +1,20 @@
 //! Consumer groups (KIP-848).
 //!
-//! The coordinator decides who gets which partitions; a member only says in its heartbeats what it
-//! is subscribed to and what it holds, and is told what to hold next. Nobody waits for everybody: a
-//! member moves on by itself (`reconcile.rs`).
+//! The coordinator assigns the partitions. In its heartbeats, a member reports its subscription and
+//! the partitions that it owns, and receives its next assignment. There is no group-wide barrier:
+//! each member converges on its own (`reconcile.rs`).
 //!
-//! | Room | What it does |
+//! | Module | Purpose |
 //! |---|---|
-//! | [`group`] | the state of one group, changed by its records only |
+//! | [`group`] | the state of one group, changed only by its records |
 //! | [`member`] | one member |
 //! | [`records`] | the group's records in `__consumer_offsets`, in Kafka's formats |
 //! | [`heartbeat`], `leave` | ConsumerGroupHeartbeat |
-//! | `target`, [`assignor`] | the target assignment, by `uniform` or `range` |
+//! | `target`, [`assignor`] | the target assignment, computed by `uniform` or `range` |
 //! | `reconcile` | one step of a member towards its target assignment |
-//! | [`offsets`], `describe` | who may commit offsets; what administrators see |
-//! | `subscription`, [`sight`] | patterns, what they may find, and topics that change |
-//! | [`timers`] | sessions and rebalance timeouts |
+//! | [`offsets`], `describe` | validation of offset commits; ConsumerGroupDescribe |
+//! | `subscription`, [`sight`] | regex subscriptions, the topics they may match, and topic changes |
+//! | [`timers`] | session and rebalance timeouts |
 
 pub mod assignor;
 pub mod classic;

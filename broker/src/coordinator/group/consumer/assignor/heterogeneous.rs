@@ -1,9 +1,9 @@
-//! `uniform` where members are subscribed to different topics.
+//! The `uniform` assignor for members with different subscriptions.
 //!
-//! Members keep what they had; partitions without an owner go to the subscriber with the least,
-//! topics with few subscribers first. Then, topic by topic, partitions move from the subscriber
-//! with the most to the one with the least as long as they differ by more than one. Each such move
-//! makes the loads more even (the sum of their squares falls), so it comes to an end.
+//! Members keep their partitions. Unassigned partitions go to the least loaded subscriber, starting
+//! with the topics that have the fewest subscribers. Then, topic by topic, partitions move from the
+//! most loaded to the least loaded subscriber while their loads differ by more than one. Each move
+//! lowers the sum of the squared loads, so the algorithm terminates.
 
 use super::GroupSpec;
 use super::model::Model;
@@ -51,7 +51,7 @@ fn least_loaded(model: &Model<'_>, topic: usize) -> Option<usize> {
         .min_by_key(|m| (model.load[*m], *m))
 }
 
-/// Evens out what the subscribers of a topic have, as far as partitions of this topic can do it.
+/// Balances the loads of a topic's subscribers by moving partitions of that topic.
 fn balance_topic(model: &mut Model<'_>, topic: usize) -> bool {
     let (start, end) = (model.topics[topic].start, model.topics[topic].end);
     let mut owned: BTreeMap<usize, Vec<usize>> = BTreeMap::new();

@@ -1,7 +1,7 @@
-//! Server-side assignors: who gets which partitions.
+//! Server-side partition assignors.
 //!
-//! Pure functions of the members, their subscriptions and the last target assignment. All of them
-//! assign every partition of every subscribed topic to exactly one member subscribed to it.
+//! Each is a pure function of the members, their subscriptions and the previous target assignment,
+//! and assigns every partition of every subscribed topic to exactly one subscribed member.
 
 mod heterogeneous;
 mod model;
@@ -15,17 +15,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// What an assignor knows of a member.
+/// A member, as input to an assignor.
 #[derive(Debug, Clone)]
 pub struct MemberSpec<'a> {
     pub instance_id: Option<&'a str>,
-    /// Topics it is subscribed to. Those not in [`GroupSpec::topics`] are passed over.
+    /// The subscribed topics. Topics that are not in [`GroupSpec::topics`] are ignored.
     pub topics: Arc<BTreeSet<Uuid>>,
-    /// Its last target assignment.
+    /// The member's previous target assignment.
     pub previous: Option<&'a Partitions>,
 }
 
-/// What an assignor works on.
+/// The input of an assignor.
 #[derive(Debug, Clone)]
 pub struct GroupSpec<'a> {
     /// By member id.
@@ -48,14 +48,15 @@ impl GroupSpec<'_> {
 /// A server-side assignor, by Kafka's name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Assignor {
-    /// Even numbers of partitions, and as few of them moved as possible.
+    /// Balances the partition counts while moving as few partitions as possible.
     Uniform,
-    /// Contiguous ranges of each topic: topics alike in size and subscribers are co-partitioned.
+    /// Assigns contiguous ranges of each topic. Topics with the same size and subscribers are
+    /// co-partitioned.
     Range,
 }
 
 impl Assignor {
-    /// All there are; the first is the default.
+    /// All assignors; the first is the default.
     pub const ALL: [Assignor; 2] = [Assignor::Uniform, Assignor::Range];
 
     pub fn name(self) -> &'static str {
@@ -69,7 +70,7 @@ impl Assignor {
         Assignor::ALL.into_iter().find(|a| a.name() == name)
     }
 
-    /// The new target assignment of every member, empty ones included.
+    /// Computes the new target assignment of every member, including empty ones.
     pub fn assign(self, group: &GroupSpec<'_>) -> BTreeMap<String, Partitions> {
         match self {
             Assignor::Range => range::assign(group),

@@ -1,34 +1,33 @@
-//! The numbers an assignor works with: members and partitions as indexes into arrays.
+//! The working state of an assignor, with members and partitions as array indexes.
 
 use super::GroupSpec;
 use crate::coordinator::group::consumer::partitions::Partitions;
 use std::collections::BTreeMap;
 use uuid::Uuid;
 
-/// Of a partition without an owner.
+/// The owner of an unassigned partition.
 const NOBODY: usize = usize::MAX;
 
-/// A topic's slice of all partitions, which are numbered through: topic by topic, then by
-/// partition.
+/// A topic's range in the list of all partitions, which is ordered by topic and then by partition.
 pub struct Slice {
     id: Uuid,
     pub start: usize,
     pub end: usize,
 }
 
-/// An assignment being made.
+/// An assignment under construction.
 pub struct Model<'a> {
     members: Vec<&'a str>,
     pub topics: Vec<Slice>,
-    /// For each topic its subscribers, ascending.
+    /// The subscribers of each topic, in ascending order.
     pub subscribers: Vec<Vec<usize>>,
     owner: Vec<usize>,
-    /// Number of partitions each member has.
+    /// The number of partitions assigned to each member.
     pub load: Vec<usize>,
 }
 
 impl<'a> Model<'a> {
-    /// Without any owner. Topics that nobody is subscribed to are left out.
+    /// Starts with all partitions unassigned. Topics without subscribers are omitted.
     pub fn new(group: &GroupSpec<'a>) -> Model<'a> {
         let mut by_topic: BTreeMap<Uuid, Vec<usize>> = BTreeMap::new();
         for (index, member) in group.members.values().enumerate() {
@@ -66,8 +65,8 @@ impl<'a> Model<'a> {
         self.owner.len()
     }
 
-    /// The partitions of `previous` that still exist, whose topics `member` is subscribed to and
-    /// that nobody has yet.
+    /// The partitions of `previous` that `member` can keep: they still exist, are subscribed to,
+    /// and are still unassigned.
     pub fn free_of(&self, member: usize, previous: &Partitions) -> Vec<usize> {
         let mut found = Vec::new();
         for (topic, partitions) in previous {
@@ -89,7 +88,7 @@ impl<'a> Model<'a> {
         found
     }
 
-    /// Gives a partition to a member, taking it from whoever had it.
+    /// Assigns a partition to a member, taking it from its current owner.
     pub fn give(&mut self, partition: usize, member: usize) {
         if let Some(before) = self.owner(partition) {
             self.load[before] -= 1;
@@ -102,7 +101,7 @@ impl<'a> Model<'a> {
         Some(self.owner[partition]).filter(|o| *o != NOBODY)
     }
 
-    /// What every member has.
+    /// Returns the assignment of every member.
     pub fn finish(self) -> BTreeMap<String, Partitions> {
         let mut all: Vec<Partitions> = vec![Partitions::new(); self.members.len()];
         for slice in &self.topics {

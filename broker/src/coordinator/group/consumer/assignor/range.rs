@@ -1,8 +1,8 @@
-//! `range`: each topic's partitions in contiguous ranges, one a subscriber.
+//! The `range` assignor: each subscriber gets one contiguous range of each topic's partitions.
 //!
-//! Members stand in the order of their instance ids, then of their member ids, so that a static
-//! member that comes back under another id gets the same range. Topics with as many partitions and
-//! the same subscribers are cut at the same places, which is what joins need.
+//! Members are ordered by instance id and then by member id, so that a static member that rejoins
+//! with a new member id gets the same range. Topics with the same partition count and subscribers
+//! are split at the same boundaries, as joins require.
 
 use super::GroupSpec;
 use crate::coordinator::group::consumer::partitions::Partitions;

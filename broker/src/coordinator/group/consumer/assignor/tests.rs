@@ -2,7 +2,7 @@ use super::*;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 
-/// A group as tests make it: members with their topics, and what they had.
+/// A test group: topic sizes, and members with their subscriptions and previous assignments.
 #[derive(Debug, Clone)]
 struct Given {
     topics: Vec<u32>,
@@ -47,7 +47,7 @@ fn count(assigned: &Partitions) -> usize {
     assigned.values().map(BTreeSet::len).sum()
 }
 
-/// Every partition of every subscribed topic has exactly one owner, who is subscribed to it.
+/// Every partition of every subscribed topic has exactly one owner, which is subscribed to it.
 fn check_complete(given: &Given, assigned: &BTreeMap<String, Partitions>) {
     assert_eq!(assigned.len(), given.members.len());
     for (t, partitions) in given.topics.iter().enumerate() {
@@ -65,12 +65,12 @@ fn check_complete(given: &Given, assigned: &BTreeMap<String, Partitions>) {
     }
 }
 
-/// What members had, kept to what exists and is theirs to keep: no two had the same.
+/// Generates a group whose members have disjoint previous assignments.
 fn arb_given(homogeneous: bool) -> impl Strategy<Value = Given> {
     (prop::collection::vec(1u32..12, 1..6), 1usize..9).prop_flat_map(move |(topics, members)| {
         let all = topics.len();
         let subscription = prop::collection::btree_set(0..all, 0..=all);
-        // For every partition there could be: which member had it.
+        // The previous owner of each possible partition.
         let owners = prop::collection::vec(prop::option::of(0..members + 2), all * 14);
         (
             Just(topics),
@@ -99,7 +99,7 @@ fn arb_given(homogeneous: bool) -> impl Strategy<Value = Given> {
     })
 }
 
-/// How many partitions changed hands or were handed out.
+/// The number of partitions that moved or were newly assigned.
 fn movements(given: &Given, assigned: &BTreeMap<String, Partitions>) -> usize {
     (0..given.members.len())
         .map(|m| {
@@ -113,7 +113,8 @@ fn movements(given: &Given, assigned: &BTreeMap<String, Partitions>) -> usize {
         .sum()
 }
 
-/// The least number of movements of an even assignment: each member keeps as much as it may.
+/// The minimum number of movements for a balanced assignment, where each member keeps as many
+/// partitions as it can.
 fn least_movements(given: &Given) -> usize {
     let members = given.members.len();
     let common = &given.members[0].0;
@@ -249,7 +250,7 @@ fn one_of_many_members_leaves() {
     );
     check_complete(&given, &second);
     assert_eq!(movements(&given, &second), 2);
-    // One differs: the other way.
+    // One different subscription selects the heterogeneous algorithm.
     given.members[0].0.remove(&3);
     let began = std::time::Instant::now();
     let third = run(&given, Assignor::Uniform);

@@ -1,8 +1,8 @@
-//! `uniform` where all members are subscribed to the same topics.
+//! The `uniform` assignor for members with identical subscriptions.
 //!
-//! Everyone gets `partitions / members`, and the first few one more. Members keep what they had up
-//! to that number; only what is too much somewhere, or has no owner, moves. That is the least
-//! possible.
+//! Each member gets `partitions / members` partitions, and the first few get one more. Members keep
+//! their partitions up to that number; only surplus and unassigned partitions move, which is the
+//! minimum.
 
 use super::GroupSpec;
 use super::model::Model;
@@ -33,7 +33,7 @@ pub fn assign(group: &GroupSpec<'_>) -> BTreeMap<String, Partitions> {
         }
     }
 
-    // Who may take how many more: everyone up to the quota, and the first few one above it.
+    // The remaining capacity of each member: up to the quota, and one above it for the first few.
     let mut room: Vec<usize> = model
         .load
         .iter()
@@ -46,13 +46,13 @@ pub fn assign(group: &GroupSpec<'_>) -> BTreeMap<String, Partitions> {
             room
         })
         .collect();
-    // Round about, so that the partitions of one topic are spread over many members.
+    // Assign round-robin, so that the partitions of one topic are spread over many members.
     let mut next = 0;
     for partition in 0..model.partition_count() {
         if model.owner(partition).is_some() {
             continue;
         }
-        // There is room for every partition without an owner: quotas add up to their number.
+        // Every unassigned partition fits, because the quotas add up to the number of partitions.
         while room[next % members] == 0 {
             next += 1;
         }

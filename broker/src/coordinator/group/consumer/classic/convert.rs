@@ -1,4 +1,4 @@
-//! A classic group becomes a consumer group and the other way round, with its members.
+//! Converts a classic group with its members to a consumer group, and back.
 
 use super::embedded::{self, Subscription};
 use crate::coordinator::Malformed;
@@ -11,7 +11,7 @@ use crate::coordinator::group::consumer::records::{Change, GroupMetadata};
 use crate::metadata::MetadataImage;
 use bytes::Bytes;
 
-/// A member as both kinds of group know it.
+/// The member data that both group types have.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConvertedMember {
     pub id: String,
@@ -22,11 +22,11 @@ pub struct ConvertedMember {
     pub session_timeout_ms: i32,
     /// Assignors with their serialised subscriptions.
     pub protocols: Vec<(String, Bytes)>,
-    /// In the consumers' embedded format; empty before the first.
+    /// In the consumer's embedded format; empty before the first assignment.
     pub assignment: Bytes,
 }
 
-/// A group on its way from one kind to the other.
+/// A group being converted from one type to the other.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConvertedGroup {
     /// Generation, or group epoch.
@@ -35,11 +35,11 @@ pub struct ConvertedGroup {
 }
 
 impl ConsumerGroup {
-    /// Makes a consumer group of a classic one. All its members are stable with what they were last
-    /// assigned; whoever joins next sets the group going.
+    /// Converts a classic group to a consumer group. All members are stable with their last
+    /// assignment; the next member to join triggers a new assignment.
     ///
     /// # Errors
-    /// When the members' subscriptions or assignments are not those of consumers.
+    /// Fails if a member's subscription or assignment is not in the consumer format.
     pub fn from_classic(
         group: &ConvertedGroup,
         image: &MetadataImage,
@@ -93,8 +93,8 @@ impl ConsumerGroup {
         Ok(made)
     }
 
-    /// The group as a classic one, each member with its target assignment. Only where
-    /// [`ConsumerGroup::is_all_classic`].
+    /// Converts the group to a classic group in which each member has its target assignment.
+    /// Requires [`ConsumerGroup::is_all_classic`].
     pub fn to_classic(&self, image: &MetadataImage) -> ConvertedGroup {
         let nothing = Partitions::new();
         let members = self.members.iter().filter_map(|(id, member)| {

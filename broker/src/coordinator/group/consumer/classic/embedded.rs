@@ -1,6 +1,6 @@
-//! What consumers put into the classic protocol's opaque fields
-//! (`clients/src/main/resources/common/message/ConsumerProtocol*.json`): a version and then the
-//! fixed form of that version or, from a newer client, of one that begins like the last we know.
+//! The consumer formats embedded in the classic protocol's opaque fields
+//! (`clients/src/main/resources/common/message/ConsumerProtocol*.json`): a version, followed by
+//! that version's non-flexible encoding. An unknown newer version begins like the latest known one.
 
 use crate::coordinator::group::consumer::partitions::Partitions;
 use crate::coordinator::{Malformed, Reader, Writer};
@@ -8,10 +8,10 @@ use crate::metadata::MetadataImage;
 use bytes::Bytes;
 use std::collections::BTreeSet;
 
-/// Partitions of topics by name.
+/// Partitions by topic name.
 pub type ByName = Vec<(String, Vec<i32>)>;
 
-/// What a consumer says when it joins.
+/// The subscription that a consumer sends when it joins.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Subscription {
     pub topics: BTreeSet<String>,
@@ -21,7 +21,7 @@ pub struct Subscription {
 
 impl Subscription {
     /// # Errors
-    /// When the bytes are not a consumer's subscription.
+    /// Fails if the bytes are not a consumer subscription.
     pub fn decode(bytes: &[u8]) -> Result<Subscription, Malformed> {
         let mut r = Reader::new(bytes);
         let version = r.i16()?;
@@ -48,22 +48,22 @@ impl Subscription {
         Ok(subscription)
     }
 
-    /// What it holds, of the topics that exist.
+    /// The owned partitions of topics that exist.
     pub fn owned_partitions(&self, image: &MetadataImage) -> Partitions {
         by_id(&self.owned, image)
     }
 }
 
-/// Version of embedded bytes; 0 when there is none.
+/// The version of an embedded value, or 0 if it has none.
 pub fn version(bytes: &[u8]) -> i16 {
     Reader::new(bytes).i16().unwrap_or(0)
 }
 
 /// # Errors
-/// When the bytes are not a consumer's assignment.
+/// Fails if the bytes are not a consumer assignment.
 pub fn decode_assignment(bytes: &[u8], image: &MetadataImage) -> Result<Partitions, Malformed> {
     if bytes.is_empty() {
-        // Its assignment has not been made yet.
+        // The member has no assignment yet.
         return Ok(Partitions::new());
     }
     let mut r = Reader::new(bytes);
@@ -71,7 +71,7 @@ pub fn decode_assignment(bytes: &[u8], image: &MetadataImage) -> Result<Partitio
     Ok(by_id(&by_name(&mut r)?, image))
 }
 
-/// Whether an assignor has put something of its own into an assignment, as Kafka Streams' does.
+/// Whether an assignor has added user data to an assignment, as that of Kafka Streams does.
 pub fn has_user_data(assignment: &[u8]) -> bool {
     let mut r = Reader::new(assignment);
     let read = |r: &mut Reader<'_>| {
@@ -82,7 +82,7 @@ pub fn has_user_data(assignment: &[u8]) -> bool {
     read(&mut r).is_ok_and(|data| data.is_some_and(|data| !data.is_empty()))
 }
 
-/// An assignment without user data.
+/// Encodes an assignment without user data.
 pub fn encode_assignment(version: i16, partitions: &Partitions, image: &MetadataImage) -> Bytes {
     let mut w = Writer::versioned(version);
     let topics: Vec<_> = partitions
