@@ -12,7 +12,7 @@ const CHUNK_BYTES: usize = 64 << 10;
 const ZSTD_WINDOW_LOG_MAX: u32 = 27;
 /// The window of the levels up to 19: 8 MiB.
 const ZSTD_WINDOW_LOG_USUAL: u32 = 23;
-/// A thread does not keep a zstd context that is larger.
+/// A thread does not cache a zstd context larger than this.
 const ZSTD_CONTEXT_KEPT_BYTES: usize = 4 << 20;
 
 thread_local! {
@@ -49,11 +49,11 @@ enum Codec<'a> {
 }
 
 impl<'a> Decoder<'a> {
-    /// A decoder that produces at most `max_bytes`. With a limit of up to 8 MiB, a zstd frame that
-    /// needs a larger window counts as too large as well.
+    /// Creates a decoder that produces at most `max_bytes`. With a limit of up to 8 MiB, a zstd
+    /// frame that needs a larger window also counts as too large.
     ///
     /// # Errors
-    /// When the framing is malformed or not accepted.
+    /// Fails if the framing is malformed or not accepted.
     pub fn new(
         codec: Compression,
         input: &'a [u8],
@@ -98,7 +98,7 @@ impl<'a> Decoder<'a> {
     /// input is one chunk, and is neither copied nor limited.
     ///
     /// # Errors
-    /// When the input is malformed, or exceeds the limit: then of the kind `FileTooLarge`.
+    /// Fails if the input is malformed, or with the kind `FileTooLarge` if it exceeds the limit.
     pub fn advance(&mut self) -> io::Result<()> {
         let chunk = &mut self.chunk;
         let room = self.max_bytes.saturating_sub(self.decompressed_bytes);
@@ -112,7 +112,7 @@ impl<'a> Decoder<'a> {
             Codec::GzipMember(decoder) => {
                 read_chunk(decoder, chunk)?;
                 if chunk.is_empty() && !decoder.get_ref().is_empty() {
-                    return Err(invalid("bytes follow the gzip member"));
+                    return Err(invalid("trailing bytes after the gzip member"));
                 }
             }
             Codec::Snappy(blocks) => {
@@ -203,7 +203,7 @@ impl Drop for Zstd<'_> {
 
 fn zstd_error(code: zstd_safe::ErrorCode) -> io::Error {
     use zstd_safe::zstd_sys::ZSTD_ErrorCode::ZSTD_error_frameParameter_windowTooLarge;
-    // The library returns the negated number of an error.
+    // The library returns negated error numbers.
     let kind = if code.wrapping_neg() == ZSTD_error_frameParameter_windowTooLarge as usize {
         io::ErrorKind::FileTooLarge
     } else {

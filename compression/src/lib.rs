@@ -12,19 +12,19 @@ use std::fmt;
 use std::io::{self, Read, Write};
 use std::str::FromStr;
 
-/// How the records of a batch are compressed, with Kafka's ids.
+/// The compression codec of a record batch, with Kafka's IDs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Compression {
-    /// As they are.
+    /// No compression.
     #[default]
     None,
     /// Gzip (RFC 1952).
     Gzip,
-    /// In the Xerial stream format, as the Java client writes it.
+    /// Snappy in the Xerial stream format, as the Java client writes it.
     Snappy,
     /// The LZ4 frame format.
     Lz4,
-    /// Zstandard frames (RFC 8878); brokers older than Kafka 2.1 do not take them.
+    /// Zstandard frames (RFC 8878). Brokers older than Kafka 2.1 do not accept them.
     Zstd,
 }
 
@@ -38,7 +38,7 @@ impl Compression {
         Compression::Zstd,
     ];
 
-    /// Kafka's name, as in `compression.type`; what `from_str` reads.
+    /// Kafka's name, as used in `compression.type` and parsed by `from_str`.
     pub fn name(self) -> &'static str {
         match self {
             Compression::None => "none",
@@ -59,10 +59,10 @@ impl Compression {
         Self::ALL.get(usize::try_from(id).ok()?).copied()
     }
 
-    /// Appends `bytes`, compressed, to `out`.
+    /// Compresses `bytes` and appends the result to `out`.
     ///
     /// # Errors
-    /// When a codec fails, which writing to memory gives no reason for.
+    /// Fails if the codec reports an error, which is not expected when writing to memory.
     pub fn compress(self, bytes: &[u8], out: Vec<u8>) -> io::Result<Vec<u8>> {
         match self {
             Compression::None => {
@@ -79,7 +79,7 @@ impl Compression {
             Compression::Snappy => snappy::compress(bytes, out),
             Compression::Lz4 => {
                 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
-                // Java's reader takes independent blocks only.
+                // The Java client reads only independent blocks.
                 let info = FrameInfo::new()
                     .block_mode(BlockMode::Independent)
                     .block_size(BlockSize::Max64KB);
@@ -98,8 +98,8 @@ impl Compression {
     /// Decompresses to at most `max` bytes.
     ///
     /// # Errors
-    /// When the bytes are malformed, or would become more than `max`: then of the kind
-    /// `FileTooLarge`.
+    /// Fails if the input is malformed, or with the kind `FileTooLarge` if the output would exceed
+    /// `max`.
     pub fn decompress(self, bytes: &[u8], max: usize) -> io::Result<Vec<u8>> {
         match self {
             Compression::None => Ok(bytes.to_vec()),
@@ -122,7 +122,9 @@ impl FromStr for Compression {
 
     fn from_str(name: &str) -> Result<Compression, String> {
         let found = Self::ALL.into_iter().find(|c| c.name() == name);
-        found.ok_or_else(|| format!("{name:?} is none of none, gzip, snappy, lz4, zstd"))
+        found.ok_or_else(|| {
+            format!("unknown compression type {name:?}; expected none, gzip, snappy, lz4 or zstd")
+        })
     }
 }
 

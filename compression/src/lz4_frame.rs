@@ -61,7 +61,7 @@ impl<'a> Frame<'a> {
         let declared_bytes = declared_bytes.transpose()?;
         let hash = XxHash32::oneshot(0, &descriptor[..descriptor.len() - rest.len()]);
         let is_intact = take(&mut rest, 1)?[0] == (hash >> 8) as u8;
-        require(is_intact, "wrong checksum of the LZ4 header")?;
+        require(is_intact, "LZ4 header checksum mismatch")?;
         Ok(Frame {
             rest,
             flags,
@@ -90,7 +90,7 @@ impl<'a> Frame<'a> {
         )?;
         if self.flags & FLAG_BLOCK_CHECKSUMS != 0 {
             let is_intact = take_number(&mut self.rest, 4)? == XxHash32::oneshot(0, block).into();
-            require(is_intact, "wrong checksum of an LZ4 block")?;
+            require(is_intact, "LZ4 block checksum mismatch")?;
         }
         if header & UNCOMPRESSED_BIT == 0 {
             self.decompress(block, chunk)?;
@@ -123,10 +123,10 @@ impl<'a> Frame<'a> {
         self.has_ended = true;
         if self.flags & FLAG_CONTENT_CHECKSUM != 0 {
             let is_intact = take_number(&mut self.rest, 4)? == self.content_hash.finish_32().into();
-            require(is_intact, "wrong checksum of the LZ4 content")?;
+            require(is_intact, "LZ4 content checksum mismatch")?;
         }
         let is_complete = self.declared_bytes.is_none_or(|n| n == self.content_bytes);
-        require(is_complete, "wrong size of the LZ4 content")?;
-        require(self.rest.is_empty(), "bytes follow the LZ4 frame")
+        require(is_complete, "LZ4 content size mismatch")?;
+        require(self.rest.is_empty(), "trailing bytes after the LZ4 frame")
     }
 }

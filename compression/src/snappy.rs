@@ -55,14 +55,18 @@ impl<'a> Blocks<'a> {
         Ok(Blocks::Xerial(blocks))
     }
 
-    /// Appends the next block to `out`, which may grow to `max` bytes; false at the end.
+    /// Appends the next block to `out`, which may grow to `max` bytes. Returns false at the end of
+    /// the input.
     pub fn append_next(&mut self, out: &mut Vec<u8>, max: usize) -> io::Result<bool> {
         let Some(block) = self.next_block()? else {
             return Ok(false);
         };
         let length = snap::raw::decompress_len(block)?;
         if length > block.len().saturating_mul(RATIO_MAX) {
-            let reason = format!("{} Snappy bytes cannot become {length}", block.len());
+            let reason = format!(
+                "a Snappy block of {} bytes cannot decompress to {length}",
+                block.len()
+            );
             return Err(invalid(&reason));
         }
         let start = out.len();

@@ -1,4 +1,4 @@
-//! Folders and file systems for tests.
+//! Directories and file systems for tests.
 
 use parking_lot::Mutex;
 use std::cell::RefCell;
@@ -19,27 +19,28 @@ unsafe extern "C" {
     fn syscall(number: c_long, ...) -> c_long;
 }
 
-/// Pages of a file in the page cache.
+/// Counts of a file's pages in the page cache.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Cached {
     pub all: u64,
-    /// Those that have yet to be sent to the disk.
+    /// Pages that have not been written back.
     pub dirty: u64,
 }
 
-/// Pages of a part of `file`, or of all of it where the part is empty; `None`, and a message, where
-/// the kernel does not tell.
+/// Counts the cached pages of a range of `file`, or of the whole file if the range is empty. Prints
+/// a message and returns `None` if the kernel lacks `cachestat`.
 pub fn cached(file: &File, part: Range<u64>) -> Option<Cached> {
     let range = [part.start, part.end - part.start];
-    // Pages in the cache, dirty, under way, and two more counts.
+    // Cached, dirty and under writeback, followed by two unused counts.
     let mut counts = [0_u64; 5];
-    // SAFETY: the call reads two and writes five integers, which are there.
+    // SAFETY: the call reads two integers from `range` and writes five to `counts`, which have
+    // those sizes.
     let done = unsafe {
         let (range, counts) = (range.as_ptr(), counts.as_mut_ptr());
         syscall(CACHESTAT, file.as_raw_fd(), range, counts, 0)
     };
     if done != 0 {
-        eprintln!("SKIPPED: the kernel does not tell what is in the page cache");
+        eprintln!("SKIPPED: the kernel does not support cachestat");
         return None;
     }
     Some(Cached {
@@ -48,7 +49,7 @@ pub fn cached(file: &File, part: Range<u64>) -> Option<Cached> {
     })
 }
 
-/// A folder in memory where the machine has one: the tests open logs thousands of times.
+/// A temporary directory, in memory if possible, because the tests open logs thousands of times.
 pub fn scratch() -> TempDir {
     let memory = Path::new("/dev/shm");
     if memory.is_dir()
@@ -56,13 +57,14 @@ pub fn scratch() -> TempDir {
     {
         return dir;
     }
-    tempfile::tempdir().expect("a temporary folder")
+    tempfile::tempdir().expect("create a temporary directory")
 }
 
-/// A folder on a disk; `None`, and a message, where temporary files are in memory.
+/// A temporary directory on a disk. Prints a message and returns `None` if temporary files are in
+/// memory.
 pub fn on_disk() -> Option<TempDir> {
     const TMPFS: i64 = 0x0102_1994;
-    let dir = tempfile::tempdir().expect("a temporary folder");
+    let dir = tempfile::tempdir().expect("create a temporary directory");
     let system = rustix::fs::statfs(dir.path()).expect("a file system");
     if system.f_type == TMPFS {
         eprintln!("SKIPPED: temporary files are in memory");
@@ -71,11 +73,11 @@ pub fn on_disk() -> Option<TempDir> {
     Some(dir)
 }
 
-/// Folders whose files are copied as they are synced, and where to.
+/// Maps each directory whose synced data is mirrored to the directory of its copy.
 static COPIED: Mutex<BTreeMap<PathBuf, PathBuf>> = Mutex::new(BTreeMap::new());
 
-/// What a disk has of the files in a folder: what was there in the beginning, and the parts that
-/// were synced. New files begin with nothing.
+/// The durable contents of a directory: its initial files and the ranges synced since. New files
+/// start empty.
 pub struct DiskCopy {
     of: PathBuf,
     copy: TempDir,
@@ -93,9 +95,10 @@ impl DiskCopy {
         DiskCopy { of, copy }
     }
 
-    /// Makes the files in `folder`, which is what the copied one has become, those of the disk.
+    /// Simulates a power failure: resets the files with `extension` in `dir`, a later state of the
+    /// mirrored directory, to their durable contents.
     pub fn restore(&self, folder: &Path, extension: &str) {
-        for file in std::fs::read_dir(folder).expect("the folder") {
+        for file in std::fs::read_dir(folder).expect("list the directory") {
             let file = file.expect("an entry").path();
             if file.extension().is_none_or(|e| e != extension) {
                 continue;
@@ -104,8 +107,8 @@ impl DiskCopy {
             let length = file.metadata().expect("a file").len();
             std::fs::remove_file(&file).expect("removed");
             if copy.exists() {
-                std::fs::copy(&copy, &file).expect("as it was synced");
-                // It may have been cut.
+                std::fs::copy(&copy, &file).expect("restore the synced contents");
+                // The file may have been truncated since.
                 let file = File::options().write(true).open(&file).expect("the file");
                 let synced = file.metadata().expect("a file").len();
                 file.set_len(length.min(synced)).expect("cut");
@@ -120,7 +123,7 @@ impl Drop for DiskCopy {
     }
 }
 
-/// Says that a part of `file` is about to be synced.
+/// Records that a range of `file` is about to be synced.
 pub fn note_synced(file: &File, part: Range<u64>) {
     let copied = COPIED.lock();
     if copied.is_empty() {
@@ -148,7 +151,7 @@ thread_local! {
     static AT_SYNC: RefCell<Option<AtSync>> = const { RefCell::new(None) };
 }
 
-/// Does `work`, and `at_sync` whenever a log waits for the disk in it: that may fail the sync.
+/// Runs `work`, calling `at_sync` before each sync. An error from it fails the sync.
 pub fn at_each_sync<T>(
     at_sync: impl FnMut() -> io::Result<()> + 'static,
     work: impl FnOnce() -> T,
@@ -159,18 +162,18 @@ pub fn at_each_sync<T>(
     done
 }
 
-/// Says that this thread is about to sync something.
+/// Runs this thread's sync hook. Called before every sync.
 pub fn wait_for_disk() -> io::Result<()> {
     AT_SYNC.with_borrow_mut(|at_sync| at_sync.as_mut().map_or(Ok(()), |at_sync| at_sync()))
 }
 
-/// A small file system of its own, to be filled up.
+/// A small separate file system that a test can fill up.
 pub struct SmallDisk(TempDir);
 
 impl SmallDisk {
-    /// `None`, and a message, without the right to mount.
+    /// Prints a message and returns `None` if mounting is not permitted.
     pub fn new(bytes: usize) -> Option<SmallDisk> {
-        let dir = tempfile::tempdir().expect("a temporary folder");
+        let dir = tempfile::tempdir().expect("create a temporary directory");
         let mounted = Command::new("mount")
             .args(["-t", "tmpfs", "-o", &format!("size={bytes}"), "tmpfs"])
             .arg(dir.path())

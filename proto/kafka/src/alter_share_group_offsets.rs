@@ -1,8 +1,8 @@
-//! AlterShareGroupOffsets: moves a share group to other offsets (KIP-932).
+//! AlterShareGroupOffsets: resets the offsets of a share group (KIP-932).
 //!
-//! Tidelog takes in a tagged field records that are to be handed out once more, also while the
-//! group has members. Apache Kafka would skip that field and move the group: ask only a cluster whose
-//! DescribeShareGroupOffsets tells of queues.
+//! Tidelog adds a tagged field that lists records to redeliver, which also works while the group
+//! has members. Apache Kafka would ignore that field and reset the group's offsets, so send it only
+//! to a cluster whose DescribeShareGroupOffsets response includes queue details.
 
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
@@ -24,7 +24,7 @@ tables! {
     RequestPartition {
         partition_index: i32, 0+;
         start_offset: i64, 0+;
-        /// Offsets that are offered again; where there are any, `start_offset` means nothing.
+        /// Offsets to redeliver. If there are any, `start_offset` is ignored.
         offer_again: Vec<i64>, 0+, tag 10000;
     }
 
@@ -45,7 +45,7 @@ tables! {
         partition_index: i32, 0+;
         error_code: i16, 0+;
         error_message: Option<StrBytes> = None, 0+, null 0+;
-        /// Of those to be offered again, the ones that the log has lost.
+        /// The requested offsets that are no longer in the log.
         gone: Vec<i64>, 0+, tag 10000;
     }
 }

@@ -1,4 +1,4 @@
-//! ApiVersions: version 5 says which broker the client takes this one for (KIP-1242).
+//! ApiVersions: in version 5, the client states which cluster and broker it expects (KIP-1242).
 
 use kafka_protocol::messages::ApiVersionsResponse;
 use kafka_protocol::protocol::StrBytes;

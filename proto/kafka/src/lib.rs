@@ -1,10 +1,10 @@
-//! Kafka's messages that the crate `kafka-protocol` lacks, or lacks in their newest versions.
+//! Kafka messages that the `kafka-protocol` crate lacks, entirely or in their newest versions.
 //!
-//! Each API has a file with tables of its fields. The macros of `table` make of them types that are
-//! used as those of `kafka-protocol` are, and their [`layout`] for who does not decode them;
-//! [`codec`] reads and writes. A new message is a table and its name in the lists below. One to
-//! which a version adds nothing needs no table: it is the `kafka-protocol` message of the version
-//! before.
+//! Each API has a file with tables of its fields. The macros in `table` generate types that are
+//! used like those of `kafka-protocol`, and a [`layout`] for code that inspects messages without
+//! decoding them. [`codec`] reads and writes the fields. To add a message, write its table and add
+//! its name to the lists below. A version that adds no fields needs no table: use the
+//! `kafka-protocol` message of the previous version.
 //!
 //! `tests/interop/run messages` compares the tables with Kafka's own definitions.
 
@@ -52,7 +52,7 @@ pub use write_txn_markers::WriteTxnMarkersRequest;
 
 macro_rules! list {
     ($($message:ident,)+) => {
-        /// All of them.
+        /// The tables of all messages.
         pub const TABLES: &[layout::Table] = &[$($message::TABLE),+];
 
         #[cfg(test)]

@@ -1,18 +1,19 @@
-//! Many logs that are synced one after the other.
+//! Syncs many logs in sequence.
 //!
-//! Each sync would wait for its own pages, then for the file system's note of where they are, and
-//! only then could the next one begin. So the pages of several logs are sent to the disk first: they
-//! are written side by side, and one note of the file system serves them all.
+//! On its own, each sync would wait for its pages and then for the file system's journal commit
+//! before the next sync could start. Instead, writeback is started for several logs first. Their
+//! pages are written in parallel, and one file system commit covers them all.
 
 use super::PartitionLog;
 
-/// Logs whose pages are sent together,
+/// Maximum number of logs whose writeback starts together.
 const LOGS_MAX: usize = 64;
-/// and bytes after which no other follows: journals wait for what the disk was given before.
+/// No further log joins a batch after this many bytes, because journal writes queue behind them on
+/// the disk.
 const BYTES_MAX: u64 = 2 * 1024 * 1024;
 
-/// Gives `all` in their order, for the caller to sync their logs. Their pages are on the way to the
-/// disk by then. Blocks on the disk.
+/// Yields `all` in order, for the caller to sync their logs. Writeback of each log has started by
+/// the time it is yielded. Blocks on disk I/O.
 pub fn in_turn_to_sync<'a, T>(
     all: &'a [T],
     log_of: impl Fn(&T) -> Option<&PartitionLog> + 'a,
@@ -34,7 +35,7 @@ pub fn in_turn_to_sync<'a, T>(
 }
 
 impl PartitionLog {
-    /// Of the segment being written; how many bytes that is at most.
+    /// Starts writeback of the active segment. Returns an upper bound on the bytes written.
     fn send_unsynced(&self) -> u64 {
         let active = self.segments.read().last().cloned();
         active.map_or(0, |segment| segment.send_unsynced())

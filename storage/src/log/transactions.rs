@@ -1,4 +1,4 @@
-//! Transactions of a partition: which are open, and which were aborted (KIP-98).
+//! Tracks the open and aborted transactions of a partition (KIP-98).
 
 use super::PartitionLog;
 use super::producers::Producers;
@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// No transaction is open. Only inside of the log's atomic; elsewhere that is `None`.
+/// Marks that no transaction is open. Used only in the log's atomic; elsewhere that is `None`.
 pub(super) const NONE_OPEN: Offset = Offset::MAX;
 
 /// Open transactions by the offset of their first batch.
@@ -20,7 +20,7 @@ pub struct OpenTransactions {
     by_first: BTreeMap<Offset, ProducerId>,
 }
 
-/// What a batch does to the transactions of its partition.
+/// The effect of a batch on the partition's transactions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TxnStep {
     Nothing,
@@ -48,7 +48,7 @@ impl OpenTransactions {
         self.by_first.keys().next().copied()
     }
 
-    /// Takes note of the batch of `header`, whose offset is set; `Some` when it aborts a
+    /// Records the batch of `header`, whose offset is assigned. Returns `Some` if it aborts a
     /// transaction.
     pub fn step(&mut self, header: &BatchHeader, step: TxnStep) -> Option<AbortedTransaction> {
         match step {
@@ -74,7 +74,8 @@ impl OpenTransactions {
     }
 }
 
-/// Follows a committed batch, whose offset is set, without checking it.
+/// Updates the producer state for a committed batch, whose offset is assigned, without validating
+/// it.
 pub(super) fn follow(
     producers: &mut Producers,
     header: &BatchHeader,
@@ -96,17 +97,17 @@ pub(super) fn follow(
     }
 }
 
-/// Where a producer's transaction in this partition stands.
+/// The status of a producer's transaction in this partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TxnStanding {
-    /// Its batches may be proposed as they come.
+    /// The transaction is open, so its batches need no verification.
     Open,
-    /// The coordinator has to be asked; `last_marker` goes with the proposal.
+    /// The coordinator must verify the transaction. `last_marker` goes into the proposal.
     Unverified { last_marker: Option<Offset> },
 }
 
 impl PartitionLog {
-    /// Whether `producer_id` has a transaction open here in `epoch`.
+    /// Whether `producer_id` has an open transaction in this partition in `epoch`.
     pub fn transaction_standing(&self, producer_id: ProducerId, epoch: i16) -> TxnStanding {
         let writer = self.writer.lock();
         match writer.producers.get(producer_id) {
@@ -119,11 +120,11 @@ impl PartitionLog {
         }
     }
 
-    /// Transactions with batches in `[from, until)` that were aborted, as Kafka's fetch answer
-    /// lists them. `until` is not above a last stable offset read before this call.
+    /// The aborted transactions with batches in `[from, until)`, as a Fetch response lists them.
+    /// `until` must not exceed a last stable offset read before this call.
     ///
     /// # Errors
-    /// [`StorageError::Corrupt`] when an index is damaged; I/O errors.
+    /// Returns [`StorageError::Corrupt`] if an index is corrupt, or an I/O error.
     pub fn aborted_transactions(
         &self,
         from: Offset,
@@ -150,14 +151,14 @@ impl PartitionLog {
         Ok(found)
     }
 
-    /// Publishes where the earliest open transaction begins.
+    /// Publishes the first offset of the earliest open transaction.
     pub(super) fn publish_open(&self, open: &OpenTransactions) {
         let first = open.first_offset().unwrap_or(NONE_OPEN);
         self.first_open.store(first, Ordering::Release);
     }
 }
 
-/// Builds the index of `segments[which]` from the batches themselves, for one that is damaged.
+/// Rebuilds the corrupt aborted transaction index of `segments[which]` from the batches.
 pub(super) fn rebuild_index(segments: &[Arc<Segment>], which: usize) -> Result<(), StorageError> {
     let mut producers = Producers::default();
     let mut open = OpenTransactions::default();

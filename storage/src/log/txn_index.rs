@@ -1,9 +1,9 @@
-//! Aborted transactions whose marker lies in one segment, in the format of Kafka's `.txnindex`.
+//! The aborted transactions whose markers lie in one segment, in the format of Kafka's `.txnindex`.
 //!
-//! An entry has 34 bytes, big-endian: version 0, producer id, first offset of the transaction in
-//! this partition, offset of its marker, and the last stable offset once the marker was there.
-//! Entries are in the order of the markers. Those of the segment being written live in memory and
-//! go to disk with the segment's sync; those of closed segments are read back when needed.
+//! An entry has 34 bytes, big-endian: version 0, the producer ID, the transaction's first offset in
+//! this partition, the offset of its marker, and the last stable offset after the marker. Entries
+//! are in marker order. Those of the active segment are kept in memory and written when the segment
+//! is synced. Those of closed segments are loaded on demand.
 
 use super::files::sync_data;
 use super::index::append;
@@ -22,10 +22,10 @@ pub(super) const ENTRY_BYTES: usize = 34;
 pub struct AbortedTransaction {
     pub producer_id: ProducerId,
     pub first_offset: Offset,
-    /// Of the marker.
+    /// Offset of the abort marker.
     pub last_offset: Offset,
-    /// Nothing at or above it was decided when the marker was written, so a reader that stays
-    /// below it needs no later entries.
+    /// The last stable offset just after the marker was written. A reader that stays below it needs
+    /// no later entries.
     pub last_stable_offset: Offset,
 }
 
@@ -52,15 +52,15 @@ impl AbortedTransaction {
     }
 }
 
-/// The index of one segment.
+/// The aborted transaction index of one segment.
 pub struct TxnIndex {
     path: PathBuf,
-    /// `None` when they are on disk only.
+    /// `None` if the entries are only on disk.
     entries: Option<Arc<Vec<AbortedTransaction>>>,
     count: usize,
     persisted: usize,
     closed: bool,
-    /// The entries cannot be read back from the file.
+    /// Set when the entries can no longer be reloaded from the file.
     held: bool,
 }
 
@@ -76,8 +76,8 @@ impl TxnIndex {
         }
     }
 
-    /// Reads the file back. `end` bounds the markers of the segment; later ones, which a crash may
-    /// have left behind a segment being written, are cut. `None` when the file cannot be right.
+    /// Loads the file. The segment's markers lie below `end`; later entries, which a crash may have
+    /// left in the active segment's index, are truncated. Returns `None` if the file is invalid.
     pub fn load(
         dir: &Path,
         base_offset: Offset,
@@ -99,12 +99,12 @@ impl TxnIndex {
             let entry = AbortedTransaction::parse(chunk);
             let after = entries.last().map_or(base_offset - 1, |e| e.last_offset);
             match entry {
-                // What follows was written for batches that were cut.
+                // The remaining entries belong to truncated batches.
                 Some(entry) if entry.last_offset >= end && !closed => break,
                 Some(entry) if entry.last_offset > after && entry.last_offset < end => {
                     entries.push(entry);
                 }
-                // The tail of a file that was being written.
+                // A torn tail in the active segment's index.
                 _ if !closed => break,
                 _ => return Ok(None),
             }
@@ -127,7 +127,7 @@ impl TxnIndex {
         Ok(Some(index))
     }
 
-    /// The index of a closed segment that is to get the file `path`, whose bytes are given too.
+    /// Creates the index of a closed segment, and the bytes that the caller must write to `path`.
     pub fn of_closed(path: PathBuf, entries: Vec<AbortedTransaction>) -> (TxnIndex, Vec<u8>) {
         let bytes = entries.iter().flat_map(AbortedTransaction::bytes).collect();
         let index = TxnIndex {
@@ -141,7 +141,7 @@ impl TxnIndex {
         (index, bytes)
     }
 
-    /// Takes `entries` instead of what was there.
+    /// Replaces all entries.
     pub fn replace(&mut self, entries: Vec<AbortedTransaction>) {
         self.count = entries.len();
         self.persisted = 0;
@@ -150,11 +150,11 @@ impl TxnIndex {
 
     pub fn push(&mut self, entry: AbortedTransaction) {
         self.count += 1;
-        // Entries of a segment being written are always in memory.
+        // The entries of the active segment are always in memory.
         Arc::make_mut(self.entries.get_or_insert_default()).push(entry);
     }
 
-    /// All entries, read back from the file when they are not in memory.
+    /// All entries, loaded from the file if they are not in memory.
     pub fn entries(&self) -> Result<Arc<Vec<AbortedTransaction>>, StorageError> {
         if let Some(entries) = &self.entries {
             return Ok(entries.clone());
@@ -168,12 +168,12 @@ impl TxnIndex {
             Some(entries) if entries.len() == self.count => Ok(Arc::new(entries)),
             _ => Err(StorageError::corrupt(
                 &self.path,
-                "aborted transactions are missing or damaged",
+                "the aborted transaction index is incomplete or corrupt",
             )),
         }
     }
 
-    /// Keeps the entries in memory: the file is about to go or to be another one.
+    /// Keeps the entries in memory, because the file is about to be removed or replaced.
     pub fn hold(&mut self) -> Result<(), StorageError> {
         let entries = self.entries()?;
         self.entries = Some(entries);
@@ -181,7 +181,7 @@ impl TxnIndex {
         Ok(())
     }
 
-    /// No more entries come; memory is given up once they are on disk.
+    /// Marks the index complete. Its memory is freed once the entries are on disk.
     pub fn close(&mut self) {
         self.closed = true;
         self.forget_persisted();
@@ -193,8 +193,8 @@ impl TxnIndex {
         }
     }
 
-    /// Writes entries not yet in the file and syncs it, with the lock free; for one caller at a time.
-    /// A segment without entries has no file.
+    /// Writes the new entries and syncs the file, without holding the lock during the sync. Must
+    /// not be called concurrently. A segment without entries has no file.
     pub fn sync(index: &RwLock<TxnIndex>) -> Result<(), StorageError> {
         let (file, count) = {
             let index = index.read();

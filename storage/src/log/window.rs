@@ -1,6 +1,6 @@
-//! Mapped windows of a segment's file, through which it is read.
+//! Memory-mapped windows through which a segment's file is read.
 //!
-//! A window is small, so that a broker's memory does not grow with what its consumers read.
+//! Windows are small, so that a broker's memory does not grow with the amount that consumers read.
 
 use super::slice::Slice;
 use crate::blocks::SharedFile;
@@ -12,16 +12,16 @@ use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Bytes of a window; windows begin at multiples of half of it, so that any read of up to half a
-/// window lies within one.
+/// Size of a window. Windows start at multiples of half this size, so any read of up to half a
+/// window fits in one.
 const WINDOW_BYTES: u64 = 4 * 1024 * 1024;
-/// Windows begin at multiples of the page size, whatever it is on this machine.
+/// Window alignment: a multiple of the page size on any machine.
 const PAGE_BYTES: u64 = 64 * 1024;
 
 #[derive(Clone)]
 struct Mapping {
     bytes: Arc<Mmap>,
-    /// As long as it is mapped its blocks stay.
+    /// Keeps the file's blocks allocated while it is mapped.
     _file: Arc<SharedFile>,
 }
 
@@ -34,7 +34,7 @@ impl AsRef<[u8]> for Mapping {
 /// Mapped bytes of a segment.
 #[derive(Clone)]
 pub struct View {
-    /// Where in the file the view begins.
+    /// File position at which the view starts.
     base: u64,
     bytes: Bytes,
     mapping: Mapping,
@@ -47,18 +47,18 @@ impl View {
         self.base + self.bytes.len() as u64
     }
 
-    /// The same, with where they are in the file.
+    /// Like [`View::slice`], together with the location in the file.
     pub fn slice_in_file(&self, from: u64, to: u64) -> Slice {
         Slice::in_file(self.slice(from, to), self.file.clone(), from)
     }
 
-    /// Has `[from, to)` of the file, which lie within the view, read from the disk in few large
-    /// steps, and mapped at once.
+    /// Reads `[from, to)` of the file from disk in a few large requests and maps the pages
+    /// immediately. The range must lie within the view.
     pub fn populate(&self, from: u64, to: u64) {
         let Some(length) = NonZeroU64::new(to - from) else {
             return;
         };
-        // Where the kernel does neither, the pages come one by one as they are touched.
+        // If the kernel supports neither call, the pages are faulted in one at a time.
         let _ = rustix::fs::fadvise(&self.file, from, Some(length), rustix::fs::Advice::WillNeed);
         let begin = from - from % PAGE_BYTES;
         let (at, length) = ((begin - self.base) as usize, (to - begin) as usize);
@@ -72,31 +72,31 @@ impl View {
         from >= self.base && to <= self.end()
     }
 
-    /// Bytes `[from, to)` of the file, which lie within the view.
+    /// Bytes `[from, to)` of the file. The range must lie within the view.
     pub fn slice(&self, from: u64, to: u64) -> Bytes {
         self.bytes
             .slice((from - self.base) as usize..(to - self.base) as usize)
     }
 }
 
-/// A file's windows: the last one is kept for the next reader.
+/// The windows of a file. The last one is cached for the next reader.
 #[derive(Default)]
 pub struct Windows {
     last: RwLock<Option<View>>,
-    /// Somebody read since the last look.
+    /// Whether a read occurred since the last idle check.
     used: AtomicBool,
 }
 
 impl Windows {
-    /// The window used last, if it covers `[from, to)`.
+    /// The cached window, if it covers `[from, to)`.
     pub fn present(&self, from: u64, to: u64) -> Option<View> {
         self.used.store(true, Ordering::Relaxed);
         let last = self.last.read();
         last.as_ref().filter(|view| view.covers(from, to)).cloned()
     }
 
-    /// Maps a window that covers `[from, to)` of `file`. Readers must stay below what is published
-    /// of it; it never becomes larger than `capacity`.
+    /// Maps a window that covers `[from, to)` of `file`. Readers must stay below the published
+    /// length. The file never grows beyond `capacity`.
     pub fn map(
         &self,
         file: Arc<SharedFile>,
@@ -110,9 +110,9 @@ impl Windows {
             base = from - from % PAGE_BYTES;
             end = to;
         }
-        // SAFETY: the mapping is read-only and every reader stays below what is published, which
-        // lies within the file: it is never cut to less. Published bytes are never written
-        // again, so the slices handed out do not change.
+        // SAFETY: the mapping is read-only, and every reader stays below the published length, to
+        // less than which the file is never truncated. Published bytes are never rewritten, so the
+        // returned slices do not change.
         let map = unsafe {
             MmapOptions::new()
                 .offset(base)
@@ -133,7 +133,7 @@ impl Windows {
         Ok(view)
     }
 
-    /// Unmaps the window when nobody used it since the last call.
+    /// Unmaps the window if it was not used since the last call.
     pub fn release_idle(&self) {
         if !self.used.swap(false, Ordering::Relaxed) && self.last.read().is_some() {
             *self.last.write() = None;

@@ -1,4 +1,4 @@
-//! Writes to segments, and what becomes of their pages.
+//! Segment writes and their page cache policy.
 
 use memmap2::MmapOptions;
 use rustix::fs::{Advice, fadvise};
@@ -7,28 +7,29 @@ use std::io::{self, IoSlice};
 use std::num::NonZeroU64;
 use std::ops::Range;
 
-/// What becomes of pages once they are on disk.
+/// What happens to pages once they are on disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Caching {
-    /// They stay in the page cache: consumers are about to read them.
+    /// Keep them in the page cache, because consumers are about to read them.
     Keep,
-    /// They leave it. The next write then finds pages that are free and were used just now, instead
-    /// of growing the cache by pages that nobody reads.
+    /// Evict them. The next write then reuses recently freed pages instead of growing the cache
+    /// with pages that are never read.
     Drop,
 }
 
-/// What a file begins with stays: of thousands of small logs it costs more to let go of pages than
-/// they take.
+/// The start of a file is never evicted. For thousands of small logs, eviction costs more than the
+/// pages are worth.
 const DROP_FROM: u64 = 64 << 10;
 
-/// Writes all of `slices`, at most `IOV_MAX` of them, at `at`; returns the bytes written.
+/// Writes all of `slices`, at most `IOV_MAX` of them, at position `at`. Returns the number of bytes
+/// written.
 pub fn write_all(file: &File, slices: &[IoSlice<'_>], at: u64) -> io::Result<u64> {
     let total: usize = slices.iter().map(|s| s.len()).sum();
     let mut written = rustix::io::pwritev(file, slices, at)?;
     if written == total {
         return Ok(total as u64);
     }
-    // A short write: the rest one by one, until it is all there or the error shows.
+    // After a short write, write the rest slice by slice until it completes or fails.
     let mut skip = written;
     for slice in slices {
         if skip >= slice.len() {
@@ -49,9 +50,9 @@ pub fn write_all(file: &File, slices: &[IoSlice<'_>], at: u64) -> io::Result<u64
     Ok(total as u64)
 }
 
-/// Makes a part of a file durable, and where it lies. The rest stays in memory until its turn comes,
-/// which `fdatasync` does not do: it knows whole files only. That costs less, and is enough where the
-/// part `is_last`, with nothing behind it.
+/// Makes a range of a file durable, including the metadata that locates it. Other dirty pages stay
+/// in memory, whereas `fdatasync` writes the whole file. `fdatasync` is cheaper, and is used if the
+/// range `is_last` in the file.
 pub fn sync_range(file: &File, range: Range<u64>, is_last: bool) -> io::Result<()> {
     let length = (range.end - range.start) as usize;
     if length == 0 {
@@ -64,8 +65,8 @@ pub fn sync_range(file: &File, range: Range<u64>, is_last: bool) -> io::Result<(
     if is_last {
         return file.sync_data();
     }
-    // Nothing is read or written through the mapping. It has to be one that could be written to: of
-    // others the system takes every page for clean.
+    // The mapping is never accessed. It must be writable, because the kernel treats all pages of a
+    // read-only mapping as clean.
     let mapping = MmapOptions::new()
         .offset(range.start)
         .len(length)
@@ -76,17 +77,17 @@ pub fn sync_range(file: &File, range: Range<u64>, is_last: bool) -> io::Result<(
     }
 }
 
-/// Where the page begins that holds `position`.
+/// The start of the page that holds `position`.
 pub fn page_of(position: u64) -> u64 {
     position - position % rustix::param::page_size() as u64
 }
 
-/// Lets the page cache forget the pages that lie wholly within a part of a file that is synced. A
-/// write beside it would have to read the others back.
+/// Evicts the pages that lie entirely within a synced range of a file. Partial pages are kept,
+/// because an adjacent write would have to read them back.
 pub fn forget(file: &File, range: Range<u64>) {
     let (start, end) = (range.start.max(DROP_FROM), page_of(range.end));
     if let Some(length) = end.checked_sub(start).and_then(NonZeroU64::new) {
-        // It is no more than advice.
+        // This is only a hint, so errors are ignored.
         let _ = fadvise(file, start, Some(length), Advice::DontNeed);
     }
 }
@@ -120,7 +121,7 @@ mod tests {
         let Some(dir) = on_disk() else {
             return;
         };
-        // The system may write everything at any moment, if others have written much.
+        // The kernel may write back everything at any time if other processes write a lot.
         let waits = (0..20).any(|_| {
             let file = written(dir.path(), 3);
             std::fs::remove_file(dir.path().join("file")).expect("removed");

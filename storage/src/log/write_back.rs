@@ -1,8 +1,7 @@
-//! Has written pages leave for the disk soon.
+//! Starts writeback of dirty pages early.
 //!
-//! Left to itself the system keeps them in memory until a sync asks for them, or for half a minute.
-//! Then they go all at once, and who waits for the disk meanwhile, as every journal on it does,
-//! waits for all of them.
+//! By default the kernel keeps dirty pages in memory until a sync, or for 30 seconds. It then
+//! writes them all at once, and every journal on the same disk waits for all of them.
 
 use super::write::page_of;
 use crate::blocks::SharedFile;
@@ -14,33 +13,35 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, LazyLock, Weak};
 
-/// So much is sent at a time. Where there are so many files that a checkpoint finds less in each,
-/// it is left to that ([`super::together`]).
+/// Bytes per writeback request. Files that grow less than this between checkpoints are left to the
+/// checkpoint ([`super::batch_flush`]).
 const BYTES: u64 = 1024 * 1024;
 const SYNC_FILE_RANGE_WRITE: c_uint = 2;
 
 unsafe extern "C" {
-    /// Of Linux: sends what is dirty in a range of a file, and waits for room in the disk's queue
-    /// at most. It reads no memory of ours, and where it fails the pages stay dirty.
+    /// Linux: starts writeback of the dirty pages in a file range, and blocks only for space in the
+    /// disk queue. It reads no memory of this process, and the pages stay dirty if it fails.
     safe fn sync_file_range(file: c_int, offset: i64, bytes: i64, flags: c_uint) -> c_int;
 }
 
-/// Of the next file. Those that grow alike would all have a part due at once.
+/// Phase of the next file. Without phases, files that grow at the same rate would all be due at
+/// once.
 static NEXT_PHASE: AtomicU64 = AtomicU64::new(0);
-/// No few of its multiples are close to each other, in a circle of `BYTES`.
+/// Chosen so that its multiples are spread evenly modulo `BYTES`.
 const PHASE_STEP: u64 = 648_064;
 
-/// Parts that wait to be sent. More are left to checkpoints.
+/// Maximum number of queued ranges. Further ranges are left to checkpoints.
 const PARTS_MAX: usize = 4096;
 
-/// Of a file that it does not keep open.
+/// A range of a file. The weak reference does not keep the file open.
 type Part = (Weak<SharedFile>, Range<u64>);
 
-/// To the thread that sends: a busy disk lets it wait, and those who write serve other partitions, too.
+/// Queue of the writeback thread. Writeback can block on a busy disk, and writer threads also serve
+/// other partitions.
 static PARTS: LazyLock<SyncSender<Part>> = LazyLock::new(|| {
     let (parts, waiting) = sync_channel::<Part>(PARTS_MAX);
     let thread = std::thread::Builder::new().name("write-back".to_owned());
-    // Without a thread all is left to checkpoints.
+    // If the thread cannot be spawned, everything is left to checkpoints.
     let _ = thread.spawn(move || {
         for (file, part) in waiting {
             if let Some(file) = file.upgrade() {
@@ -51,26 +52,27 @@ static PARTS: LazyLock<SyncSender<Part>> = LazyLock::new(|| {
     parts
 });
 
-/// Sends a part of a file to the disk, for a thread that may wait.
+/// Starts writeback of a range of a file. May block.
 pub fn send(file: &File, part: Range<u64>) {
-    // To the system, no bytes would mean all.
+    // The kernel interprets a length of 0 as the rest of the file.
     if !part.is_empty() {
         let (from, bytes) = (part.start as i64, (part.end - part.start) as i64);
         sync_file_range(file.as_raw_fd(), from, bytes, SYNC_FILE_RANGE_WRITE);
     }
 }
 
-/// The same for one that must not.
+/// Queues writeback of a range of a file without blocking.
 pub fn send_soon(file: &Arc<SharedFile>, part: Range<u64>) {
     let _ = PARTS.try_send((Arc::downgrade(file), part));
 }
 
-/// How far pages of a file that grows have been sent to the disk. None of it is durable before a
+/// Tracks how far writeback of a growing file has been started. The data is not durable until a
 /// sync.
 pub struct WriteBack {
     phase: u64,
     sent: AtomicU64,
-    /// Bytes that count towards the next part. What is written ahead does not: it is synced.
+    /// Bytes accumulated towards the next request. Speculative writes do not count, because they
+    /// are synced.
     gathered: AtomicU64,
 }
 
@@ -86,25 +88,26 @@ impl Default for WriteBack {
 }
 
 impl WriteBack {
-    /// Says that the file has got `bytes` more, and is written up to `end`; what is to be sent.
+    /// Records that `bytes` were appended, up to `end`. Returns the range that is due for
+    /// writeback, if any.
     pub fn written(&self, bytes: u64, end: u64) -> Option<Range<u64>> {
         if self.gathered.fetch_add(bytes, Ordering::Relaxed) + bytes < BYTES {
             return None;
         }
         self.gathered.store(0, Ordering::Relaxed);
-        // The last page is about to be written to again.
+        // Skip the last page, which is about to be written again.
         let whole = page_of(end);
         let sent = self.sent.swap(whole, Ordering::Relaxed);
         (sent < whole).then_some(sent..whole)
     }
 
-    /// What of `part` has not been sent.
+    /// The part of `part` whose writeback has not been started.
     pub fn unsent(&self, part: Range<u64>) -> Range<u64> {
         let sent = self.sent.load(Ordering::Relaxed);
         sent.clamp(part.start, part.end)..part.end
     }
 
-    /// Says that the file is synced up to `end`.
+    /// Records that the file is synced up to `end`.
     pub fn synced(&self, end: u64) {
         self.sent.store(end, Ordering::Relaxed);
         self.gathered.store(self.phase, Ordering::Relaxed);
@@ -120,7 +123,7 @@ mod tests {
 
     const PAGE_BYTES: u64 = 4096;
 
-    /// Pages of the file that have yet to be sent to the disk.
+    /// Number of dirty pages of the file.
     fn dirty(file: &File) -> Option<u64> {
         cached(file, 0..0).map(|pages| pages.dirty)
     }
@@ -149,6 +152,6 @@ mod tests {
             std::thread::sleep(Duration::from_millis(1));
             left = dirty(&file).unwrap_or(left);
         }
-        assert!(left <= BYTES / PAGE_BYTES, "{left} pages are still there");
+        assert!(left <= BYTES / PAGE_BYTES, "{left} pages are still dirty");
     }
 }

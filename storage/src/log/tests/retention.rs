@@ -3,7 +3,7 @@ use crate::log::index::SegmentIndex;
 use std::io::Write;
 use std::time::{Duration, UNIX_EPOCH};
 
-/// Twelve segments of one batch of two records each, one millisecond apart.
+/// Twelve segments, each with one batch of two records that are one millisecond apart.
 fn filled(dir: &Path) -> PartitionLog {
     let log = open(dir, None);
     for i in 0..12 {
@@ -14,7 +14,7 @@ fn filled(dir: &Path) -> PartitionLog {
 }
 
 fn files(dir: &Path, suffix: &str) -> usize {
-    let names = std::fs::read_dir(dir).expect("the folder");
+    let names = std::fs::read_dir(dir).expect("list the directory");
     let names = names.map(|e| e.expect("an entry").file_name());
     names
         .filter(|n| n.to_string_lossy().ends_with(suffix))
@@ -38,7 +38,7 @@ fn segments_below_the_log_start_go_with_all_their_files() {
     for (suffix, count) in [(".log", 8), (".index", 7), (".timeindex", 7)] {
         assert_eq!(files(dir.path(), suffix), count, "{suffix}");
     }
-    // It never goes back, nor past the end.
+    // The log start offset never moves back or past the end.
     for offset in [8, 0, -5, 25, i64::MAX] {
         log.set_log_start_offset(offset).expect("ignored");
         assert_eq!(log.log_start_offset(), 9);
@@ -65,16 +65,20 @@ fn retention_gives_up_whole_old_segments_only() {
     assert_eq!(
         log.retention_candidate(i64::MAX, 0, -1),
         Some(24),
-        "the last one as well, when it is all that is left"
+        "the active segment is deleted too if it is the only one left"
     );
-    // By size: what is left is never less than the limit.
+    // By size: the remaining log is never smaller than the limit.
     assert_eq!(log.retention_candidate(0, -1, 12 * size), None);
     assert_eq!(log.retention_candidate(0, -1, 11 * size), Some(2));
     assert_eq!(log.retention_candidate(0, -1, 11 * size - 1), Some(2));
     assert_eq!(log.retention_candidate(0, -1, 10 * size), Some(4));
     assert_eq!(log.retention_candidate(0, -1, 0), Some(24));
     log.set_log_start_offset(5).expect("moved");
-    assert_eq!(log.retention_candidate(1_102, 100, -1), None, "not back");
+    assert_eq!(
+        log.retention_candidate(1_102, 100, -1),
+        None,
+        "the start never moves back"
+    );
     assert_eq!(log.retention_candidate(1_110, 100, -1), Some(10));
 }
 
@@ -103,23 +107,27 @@ fn records_without_a_timestamp_are_as_old_as_the_last_write_to_their_segment() {
     append(&log, &without, 1);
     assert_eq!(log.segments().len(), 1);
     let expired = |log: &PartitionLog, now: i64| log.retention_candidate(now, 60_000, -1);
-    assert_eq!(expired(&log, first + 60_050), None, "of the last record");
+    assert_eq!(
+        expired(&log, first + 60_050),
+        None,
+        "the age is that of the last write"
+    );
     assert_eq!(expired(&log, first + 90_000), Some(2));
 
-    // After a restart the file knows it.
+    // After a restart, the age comes from the file's modification time.
     let checkpoint = flush(&log);
     let path = log.segments()[0].path.clone();
     drop(log);
     let file = std::fs::File::options().write(true).open(path);
     let written = UNIX_EPOCH + Duration::from_secs(1_000);
     let set = file.and_then(|f| f.set_modified(written));
-    set.expect("a time of the past");
+    set.expect("backdate the file");
     let log = open(dir.path(), Some(&checkpoint));
     assert_eq!(expired(&log, 1_060_000), None);
     assert_eq!(expired(&log, 1_060_001), Some(2));
 }
 
-/// As builds stored them that did not look into batches without a largest timestamp.
+/// Such batches were stored by builds that did not inspect batches without a maximum timestamp.
 #[test]
 fn records_without_a_timestamp_are_as_old_after_every_restart() {
     let dir = scratch();
@@ -139,16 +147,16 @@ fn records_without_a_timestamp_are_as_old_after_every_restart() {
         let file = std::fs::File::options().append(true).open(&segment.path);
         let mut file = file.expect("a segment");
         if segment.base_offset == segments[2].base_offset {
-            // What a crash leaves behind the end.
+            // Trailing bytes that a crash may leave.
             file.write_all(&[0; 100]).expect("written");
         } else {
-            // Nothing has to be read again.
+            // The index is valid, so the segment needs no scan.
             let (base, bytes) = (segment.base_offset, segment.bytes);
             let index = SegmentIndex::load(dir.path(), base, bytes, true).expect("read");
             assert_eq!(index.map(|i| i.last_timestamp()), Some(-1));
         }
         let written = UNIX_EPOCH + Duration::from_secs(second);
-        file.set_modified(written).expect("a time of the past");
+        file.set_modified(written).expect("backdate the file");
     }
     for _ in 0..3 {
         let log = open(dir.path(), Some(&checkpoint));
@@ -162,7 +170,7 @@ fn records_without_a_timestamp_are_as_old_after_every_restart() {
     }
 }
 
-/// The journal's last checkpoint may be older than the log start: what it speaks of is gone.
+/// The journal's last checkpoint may predate the log start offset and describe deleted segments.
 #[test]
 fn a_crash_after_the_log_start_moved_is_no_damage() {
     for (at_checkpoint, moved) in [
@@ -201,7 +209,7 @@ fn a_crash_after_the_log_start_moved_is_no_damage() {
         append_all(&log, &batches[at_checkpoint..]);
         log.set_log_start_offset(moved).expect("moved");
         assert_eq!(state_of(&log), before, "{at_checkpoint} {moved}");
-        // And once more from a checkpoint of this run.
+        // Reopen from a checkpoint taken after the replay.
         let checkpoint = flush(&log);
         drop(log);
         let log = open(dir.path(), Some(&checkpoint));
@@ -209,7 +217,7 @@ fn a_crash_after_the_log_start_moved_is_no_damage() {
     }
 }
 
-/// A log that starts anew in the same folder knows nothing of the old one's start.
+/// A new log in the same directory does not inherit the old log start offset.
 #[test]
 fn a_log_without_a_checkpoint_starts_empty() {
     let dir = scratch();
@@ -229,7 +237,7 @@ fn a_log_without_a_checkpoint_starts_empty() {
     assert_eq!((log.log_start_offset(), log.log_end_offset()), (0, 24));
 }
 
-/// Segments end after `segment.ms` less a jitter, of compacted logs also after
+/// Segments roll after `segment.ms` minus a jitter, and in compacted logs also after
 /// `max.compaction.lag.ms`.
 #[test]
 fn the_age_at_which_a_segment_ends() {
@@ -270,7 +278,7 @@ fn the_age_at_which_a_segment_ends() {
     assert!(ends_after(compacted).is_some_and(|s| (20..=22).contains(&s)));
 }
 
-/// As DeleteRecords up to the high watermark leaves it.
+/// The state after DeleteRecords up to the high watermark.
 #[test]
 fn at_the_end_of_the_log_nothing_is_left_and_a_crash_changes_nothing() {
     for checkpoint_after in [false, true] {
@@ -316,7 +324,7 @@ fn a_large_segment_that_is_removed_is_not_held_open() {
     };
     log.set_log_start_offset(19).expect("moved");
     assert!(!removed.path.exists());
-    // Its blocks are given back with the last handle.
+    // The segment's blocks are freed when its last handle is closed.
     let deadline = std::time::Instant::now() + Duration::from_secs(20);
     while is_open() {
         assert!(std::time::Instant::now() < deadline, "still open");

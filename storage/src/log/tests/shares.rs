@@ -1,4 +1,4 @@
-//! The progress of share groups is part of the log, as producers are.
+//! Share group progress is part of the log's state, like producer state.
 
 use super::super::{Run, ShareChange, ShareProgress, ShareState, ShareStep, ShareVersion};
 use super::*;
@@ -15,7 +15,7 @@ fn begin(log: &PartitionLog, index: u64, start: Offset) {
     assert_eq!(log.apply_share(index, &change), Some(index));
 }
 
-/// Has `[first, last]` held, or done with.
+/// Marks `[first, last]` as acquired by `member`, or as finished if it is `None`.
 fn set(log: &PartitionLog, first: Offset, last: Offset, member: Option<&str>) {
     let held = |member| ShareState::Held {
         deliveries: 2,
@@ -34,10 +34,10 @@ fn set(log: &PartitionLog, first: Offset, last: Offset, member: Option<&str>) {
 }
 
 fn progress(log: &PartitionLog) -> ShareProgress {
-    log.share_progress(GROUP).expect("the group has begun")
+    log.share_progress(GROUP).expect("the group has started")
 }
 
-/// A log with ten records: the first two are done with, three are with a member.
+/// A log with ten records, of which the first two are finished and three are acquired.
 fn with_group(dir: &Path) -> PartitionLog {
     let log = open(dir, None);
     append(&log, &Sample::of(10, 5, 1), 1);
@@ -58,7 +58,7 @@ fn progress_outlives_a_restart_and_is_as_old_as_the_checkpoint() {
     assert_eq!(progress(&log).start, 7);
     drop(log);
 
-    // What was applied later is in the journal, and applied again to the state before.
+    // Later changes are in the journal and are replayed on top of the checkpoint.
     let log = open(dir.path(), Some(&checkpoint));
     assert_eq!(progress(&log), before);
     set(&log, 2, 6, None);
@@ -70,7 +70,7 @@ fn who_copies_a_log_has_its_progress() {
     let (dir, copied) = (scratch(), scratch());
     let log = with_group(dir.path());
     let copy = open(copied.path(), None);
-    // Of a life that the log has forgotten.
+    // Stale progress from an earlier incarnation of the group.
     begin(&copy, 3, 0);
     catch_up::copy(&log, &copy, 1_000).expect("copied");
     assert_eq!(progress(&copy), progress(&log));
@@ -86,8 +86,8 @@ fn who_copies_a_log_has_its_progress() {
     assert!(copy.share_groups().is_empty());
 }
 
-/// The leader decides what becomes of records that the log loses: until then nothing changes, on no
-/// replica.
+/// Only the leader decides the fate of deleted records. Until it does, no replica changes the
+/// progress.
 #[test]
 fn a_log_that_begins_later_changes_no_progress() {
     let dir = scratch();

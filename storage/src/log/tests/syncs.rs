@@ -1,4 +1,4 @@
-//! When a log waits for the disk, and that nobody else does meanwhile.
+//! Tests when a log syncs, and that syncs do not block other threads.
 
 use super::transactions::{mark, send};
 use super::*;
@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-/// Does `work`, and `meanwhile` with the number of each sync in it; how many there were.
+/// Runs `work`, calling `on_sync` with the number of each sync. Returns the number of syncs.
 fn syncs_of(
     work: impl FnOnce(),
     meanwhile: impl Fn(usize) -> std::io::Result<()> + 'static,
@@ -19,7 +19,8 @@ fn syncs_of(
     count.get()
 }
 
-/// The same, while another thread writes to the log and reads all of it.
+/// Counts the syncs of `work`. During each one, another thread appends to the log and reads all of
+/// it.
 fn syncs_beside_others(log: &Arc<PartitionLog>, work: impl FnOnce()) -> usize {
     let log = log.clone();
     syncs_of(work, move |number| {
@@ -30,7 +31,7 @@ fn syncs_beside_others(log: &Arc<PartitionLog>, work: impl FnOnce()) -> usize {
             done.send(())
         });
         let ended = is_done.recv_timeout(Duration::from_secs(20));
-        assert!(ended.is_ok(), "others wait for sync {number}");
+        assert!(ended.is_ok(), "sync {number} blocks other threads");
         Ok(())
     })
 }
@@ -40,7 +41,7 @@ fn abort_one(log: &PartitionLog, producer: i64) {
     mark(log, (producer, 0), false, 0, false);
 }
 
-/// Its next checkpoint syncs a segment, three indexes and the folder.
+/// A log whose next checkpoint syncs a segment, three indexes and the directory.
 fn with_all_files_due(dir: &Path) -> PartitionLog {
     let log = open_with(dir, LogConfig::default(), None).expect("the log opens");
     for at in 0..12 {
@@ -90,7 +91,7 @@ fn nobody_waits_for_a_new_start() {
     let log = of_several_segments(dir.path(), small());
     let state = flush(&log);
     let first = log.segments()[0].path.clone();
-    assert!(!log.start_waits_for_disk(1), "no segment goes");
+    assert!(!log.start_waits_for_disk(1), "no segment is removed");
     assert!(log.start_waits_for_disk(7));
     let prepare = || log.prepare_start(7).expect("prepared");
     assert_eq!(syncs_beside_others(&log, prepare), 1);
@@ -107,7 +108,7 @@ fn nobody_waits_for_a_new_start() {
 
 #[test]
 fn a_sync_that_found_no_room_is_made_up_for() {
-    // The indexes of offsets and of times go together.
+    // The offset index and the time index are synced together.
     for (failing, left) in [5, 4, 4, 2, 1].into_iter().enumerate() {
         let dir = scratch();
         let log = with_all_files_due(dir.path());

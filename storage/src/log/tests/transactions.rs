@@ -1,4 +1,4 @@
-//! Transactions against the plainest model of them: all batches in a list.
+//! Tests transactions against a simple model: a list of all batches.
 
 use super::super::ProducerRejection::{
     CoordinatorFenced, InvalidTxnState, OutOfOrderSequence, StaleEpoch,
@@ -27,7 +27,8 @@ fn records(count: usize, (id, epoch, sequence): (i64, i16, i32)) -> Bytes {
     sample.build()
 }
 
-/// Sends as a broker does: asks "the coordinator", which agrees, when no transaction is open.
+/// Sends like a broker. If no transaction is open, it assumes that the coordinator verified the
+/// producer.
 pub(super) fn send(log: &PartitionLog, count: usize, producer: (i64, i16, i32)) -> AppendOutcome {
     let origin = match log.transaction_standing(producer.0, producer.1) {
         TxnStanding::Open => BatchOrigin::Client,
@@ -96,7 +97,7 @@ fn the_last_stable_offset_is_the_first_record_of_the_earliest_open_transaction()
     assert_eq!(mark(&log, (2, 0), false, 1, false), appended(8, 8));
     assert_eq!((log.last_stable_offset(), log.log_end_offset()), (9, 9));
     assert_eq!(aborted(&log, 0), [(2, 5, 8)]);
-    // Nothing of it lies at or above the offset read from.
+    // The aborted transaction lies entirely below the fetch offset.
     assert_eq!(aborted(&log, 9), []);
     let below = log.aborted_transactions(0, 5).expect("an index");
     assert_eq!(below, []);
@@ -109,10 +110,10 @@ fn a_marker_without_a_transaction_fences_and_hides_nothing() {
     assert_eq!(mark(&log, (1, 5), false, 1, true), appended(0, 0));
     assert_eq!(aborted(&log, 0), []);
     assert_eq!(log.last_stable_offset(), 1);
-    // A batch that was on its way when its transaction was aborted.
+    // A batch that was in flight when its transaction was aborted.
     let stale = StaleEpoch { current: 5, got: 4 };
     assert_eq!(send(&log, 1, (1, 4, 0)), rejected(stale));
-    // The next epoch begins at 0.
+    // The next epoch starts at sequence 0.
     let gap = OutOfOrderSequence {
         expected: 0,
         got: 3,
@@ -131,7 +132,7 @@ fn records_outside_of_a_transaction_the_coordinator_knows_are_refused() {
         refused
     );
     assert_eq!(send(&log, 1, (1, 0, 0)), appended(0, 0));
-    // Once it is open nobody is asked.
+    // An open transaction needs no further verification.
     let plain = one(&log, records(1, (1, 0, 1)), BatchOrigin::Client);
     assert_eq!(plain, appended(1, 1));
     let not_transactional = Sample::of(1, 5, 1).by_producer(1, 0, 2);
@@ -141,10 +142,10 @@ fn records_outside_of_a_transaction_the_coordinator_knows_are_refused() {
         one(&log, records(1, (1, 0, 2)), BatchOrigin::Client),
         refused
     );
-    // Asked before the marker came: that transaction is over.
+    // Verified before the marker arrived, so that transaction has ended.
     let late = BatchOrigin::Verified { last_marker: None };
     assert_eq!(one(&log, records(1, (1, 0, 2)), late), refused);
-    // A repetition gets its offset although its transaction has ended.
+    // A duplicate gets its original offset even after its transaction has ended.
     let again = one(&log, records(1, (1, 0, 1)), BatchOrigin::Client);
     assert_eq!(again, duplicate(1, 1));
     assert_eq!(send(&log, 1, (1, 0, 2)), appended(3, 3));
@@ -156,7 +157,7 @@ fn a_late_marker_does_not_end_the_next_transaction() {
     let log = open(dir.path(), None);
     assert_eq!(send(&log, 1, (1, 0, 0)), appended(0, 0));
     assert_eq!(mark(&log, (1, 1), true, 3, true), appended(1, 1));
-    // Sent again as its answer was lost.
+    // The marker is resent because its response was lost.
     assert_eq!(mark(&log, (1, 1), true, 3, true), duplicate(1, 1));
     assert_eq!(send(&log, 1, (1, 1, 0)), appended(2, 2));
     let stale = StaleEpoch { current: 1, got: 1 };
@@ -201,20 +202,20 @@ fn time_passes_by_what_is_replicated_only() {
     append(&log, &Sample::of(1, 5, 1).by_producer(3, 0, 0), 1);
     log.expire_producers(&at(1_099, 9));
     assert_eq!(ids(&log), [1, 2, 3]);
-    // The state travels: a restarted replica decides alike.
+    // The idle times are checkpointed, so a restarted replica makes the same decisions.
     let checkpoint = flush(&log);
     drop(log);
     let log = open(dir.path(), Some(&checkpoint));
     assert!(log.wants_expiry(&at(1_100, 9)));
     log.expire_producers(&at(1_100, 9));
-    // 2 has a transaction open, 3 came later.
+    // Producer 2 has an open transaction, and producer 3 wrote later.
     assert_eq!(ids(&log), [2, 3]);
     for id in 10..20 {
         append(&log, &Sample::of(1, 5, 1).by_producer(id, 0, 0), 1);
     }
     log.expire_producers(&at(1_150, 4));
     assert_eq!(ids(&log), [2, 17, 18, 19]);
-    // Forgotten: anything goes.
+    // An expired producer may use any sequence.
     let outcome = append(&log, &Sample::of(1, 5, 1).by_producer(3, 0, 50), 1);
     assert!(matches!(outcome, AppendOutcome::Appended { .. }));
 }
@@ -236,7 +237,7 @@ fn a_damaged_index_is_built_anew() {
     let expected = aborted(&log, 0);
     let checkpoint = flush(&log);
     assert!(log.segments().len() > 3);
-    // The second one: transactions go over from the first.
+    // The second segment, into which transactions extend from the first.
     let path = log.segments()[1].path.with_extension("txnindex");
     drop(log);
     let bytes = std::fs::read(&path).expect("an index");
@@ -247,10 +248,10 @@ fn a_damaged_index_is_built_anew() {
     assert_eq!(std::fs::read(&path).expect("an index"), bytes);
 }
 
-/// Every batch there was, offsets assigned: what a naive reader works on.
+/// Every batch ever appended, with its offsets, for a naive reader.
 #[derive(Debug, Clone, Default)]
 struct Model {
-    /// `(producer, offset, transactional)` of records; markers are `ended`.
+    /// `(producer, offset, transactional)` of each record. Markers are in `ended`.
     written: Vec<(i64, Offset, bool)>,
     /// `(producer, offset of the marker, commit)`
     ended: Vec<(i64, Offset, bool)>,
@@ -276,7 +277,7 @@ impl Model {
             .unwrap_or(end)
     }
 
-    /// Offsets a read_committed consumer gets from `from` on.
+    /// The offsets that a `read_committed` consumer receives, starting at `from`.
     fn visible(&self, from: Offset, until: Offset) -> Vec<Offset> {
         self.written
             .iter()
@@ -313,7 +314,8 @@ fn consume(log: &PartitionLog, from: Offset, max_bytes: usize) -> Vec<Offset> {
                 hidden.extend(pending.pop().map(|a| (a.producer_id, ())));
             }
             if header.is_control() {
-                // An abort marker ends it; a commit marker of a hidden producer would be a defect.
+                // An abort marker ends the hidden range. A commit marker for a hidden producer
+                // would be a bug.
                 hidden.remove(&header.producer_id);
                 continue;
             }
@@ -357,7 +359,7 @@ proptest! {
     fn readers_see_committed_transactions_only(ops in ops(), bumped: bool) {
         let (dir, other) = (scratch(), scratch());
         let mut log = open(dir.path(), None);
-        // A replica that is away most of the time and catches up by copying.
+        // A replica that is mostly offline and catches up by copying.
         let replica = open(other.path(), None);
         let mut model = Model::default();
         let mut saved = (flush(&log), model.clone(), HashMap::<i64, (i16, i32)>::new());
@@ -397,7 +399,7 @@ proptest! {
                     log = open(dir.path(), Some(&saved.0));
                 }
                 Op::Crash => {
-                    // Everything since the last checkpoint is cut.
+                    // Everything after the last checkpoint is truncated.
                     drop(log);
                     log = open(dir.path(), Some(&saved.0));
                     (model, producers) = (saved.1.clone(), saved.2.clone());
@@ -421,7 +423,8 @@ proptest! {
                     prop_assert_eq!(state_of(&replica), state_of(&log));
                     let from = log.log_start_offset();
                     prop_assert_eq!(consume(&replica, from, 300), consume(&log, from, 300));
-                    // What it has must not be cut: later crashes would part the two.
+                    // Checkpoint, so that a later crash does not truncate data that the replica
+                    // already has.
                     saved = (flush(&log), model.clone(), producers.clone());
                 }
                 Op::Catch => {}
