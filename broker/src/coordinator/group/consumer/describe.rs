@@ -1,4 +1,4 @@
-//! ConsumerGroupDescribe, and what DescribeGroups and ListGroups say of a consumer group.
+//! Describes a consumer group for ConsumerGroupDescribe, DescribeGroups and ListGroups.
 
 use super::group::ConsumerGroup;
 use super::heartbeat::Context;
@@ -14,7 +14,7 @@ use kafka_protocol::protocol::StrBytes;
 /// Kafka's member types (ConsumerGroupDescribe version 1).
 const TYPE_CLASSIC: i8 = 0;
 const TYPE_CONSUMER: i8 = 1;
-/// The authorized operations were not asked for, or are not known.
+/// The authorized operations were not requested, or are unknown.
 const NO_OPERATIONS: i32 = i32::MIN;
 
 fn text(s: &str) -> StrBytes {
@@ -22,7 +22,7 @@ fn text(s: &str) -> StrBytes {
 }
 
 impl ConsumerGroup {
-    /// As ConsumerGroupDescribe answers it.
+    /// The group's entry in a ConsumerGroupDescribe response.
     pub fn describe(&self, id: &str, cx: Context<'_>) -> DescribedGroup {
         let nothing = Partitions::new();
         let members = self
@@ -70,7 +70,7 @@ fn describe_member(
         })
 }
 
-/// What the member is assigned, with what it has yet to give up.
+/// The member's assigned partitions, plus those pending revocation.
 fn responsible(member: &Member) -> Partitions {
     let mut partitions = member.current.partitions();
     for (topic, held) in &member.current.revoking {
@@ -79,7 +79,7 @@ fn responsible(member: &Member) -> Partitions {
     partitions
 }
 
-/// Topics that are gone are left out, as their names are.
+/// Deleted topics are omitted, because their names are no longer known.
 fn named(partitions: &Partitions, image: &MetadataImage) -> Assignment {
     let topics = partitions.iter().filter_map(|(id, partitions)| {
         let topic = image.topic_by_id(*id)?;

@@ -1,5 +1,6 @@
-//! The state of one consumer group. What is durable in it changes by [`ConsumerGroup::apply`] only,
-//! with the same records that are written, so that a replay builds the same state.
+//! The state of one consumer group. Its durable state changes only through
+//! [`ConsumerGroup::apply`], with the same records that are written to the log, so that a replay
+//! builds the same state.
 
 use super::member::Member;
 use super::partitions::{Partitions, holds};
@@ -15,13 +16,13 @@ pub enum GroupState {
     Empty,
     /// The target assignment is older than the group epoch.
     Assigning,
-    /// Some member does not hold its target assignment yet.
+    /// At least one member has not reached its target assignment.
     Reconciling,
     Stable,
 }
 
 impl GroupState {
-    /// Kafka's name.
+    /// The state's name in Kafka.
     pub fn name(self) -> &'static str {
         match self {
             GroupState::Empty => "Empty",
@@ -35,30 +36,31 @@ impl GroupState {
 /// A consumer group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ConsumerGroup {
-    /// Goes up with every change that needs a new target assignment.
+    /// Incremented by every change that requires a new target assignment.
     pub(super) epoch: i32,
     /// See [`super::subscription::metadata_hash`].
     pub(super) metadata_hash: i64,
     pub(super) members: BTreeMap<String, Member>,
     /// Member id by instance id.
     pub(super) static_members: BTreeMap<String, String>,
-    /// The group epoch the target assignment was made for.
+    /// The group epoch that the target assignment was computed for.
     pub(super) target_epoch: i32,
     pub(super) target: BTreeMap<String, Partitions>,
     pub(super) regexes: BTreeMap<String, ResolvedRegex>,
 
     // Not durable.
     pub(super) timers: BTreeMap<String, Timers>,
-    /// Of members that have been heard and may not know of all topics.
+    /// Topic visibility of the members that have sent a heartbeat and may not be authorized to see
+    /// all topics.
     pub(super) sights: BTreeMap<String, Sight>,
     /// The metadata that the subscriptions were last checked against.
     pub(super) checked_index: Option<u64>,
-    /// When this coordinator last made a target assignment, by the clock that never goes back.
+    /// When this coordinator last computed a target assignment, on the monotonic clock.
     pub(super) assigned_ms: Option<i64>,
 }
 
 impl ConsumerGroup {
-    /// Takes over one record of this group. A tombstone of the group itself empties it.
+    /// Applies one record of this group. A tombstone of the group itself resets it.
     pub fn apply(&mut self, change: &Change) {
         match change {
             Change::Group(Some(v)) => {
@@ -78,7 +80,7 @@ impl ConsumerGroup {
                 self.static_members.retain(|_, member| member != id);
                 self.timers.remove(id);
                 if self.sights.remove(id).is_some() {
-                    // The others' patterns may find more without it.
+                    // Without this member, the patterns of the others may match more topics.
                     self.checked_index = None;
                 }
             }
@@ -106,7 +108,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// What a replay builds again.
+    /// The part of the state that a replay rebuilds.
     #[cfg(test)]
     pub fn durable(&self) -> ConsumerGroup {
         ConsumerGroup {
@@ -118,13 +120,13 @@ impl ConsumerGroup {
         }
     }
 
-    /// Applies a change and notes that it is to be written.
+    /// Applies a change and queues it for writing.
     pub(super) fn change(&mut self, changes: &mut Vec<Change>, change: Change) {
         self.apply(&change);
         changes.push(change);
     }
 
-    /// Tombstones of everything there is, the group last.
+    /// Tombstones for all of the group's records, with the group record last.
     pub fn tombstones(&self) -> Vec<Change> {
         let members = || self.members.keys().cloned();
         let mut all: Vec<Change> = members().map(|m| Change::Current(m, None)).collect();
@@ -170,7 +172,7 @@ impl ConsumerGroup {
         self.static_members.get(instance_id)
     }
 
-    /// Whether a member other than `me` holds the partition or has yet to give it up.
+    /// Whether a member other than `me` is assigned the partition or has yet to revoke it.
     pub(super) fn is_held_by_other(&self, me: &str, topic: Uuid, partition: i32) -> bool {
         self.members.iter().any(|(id, m)| {
             id != me

@@ -1,10 +1,10 @@
-//! ConsumerGroupHeartbeat: joining, staying, and moving on, in three steps.
+//! ConsumerGroupHeartbeat, which is handled in three steps.
 //!
-//! 1. The member is created or changed; the group epoch goes up when that, or the topics
-//!    themselves, change what there is to assign.
-//! 2. A target assignment is made when the group epoch has passed the last one's, and that one is
-//!    old enough (`consumer.assignment.interval.ms`).
-//! 3. The member moves as far towards it as it can ([`super::reconcile`]).
+//! 1. The member is created or updated. The group epoch is incremented if the update, or a change
+//!    in the topics, affects what must be assigned.
+//! 2. A new target assignment is computed if the group epoch is ahead of the target's epoch and the
+//!    target is old enough (`consumer.assignment.interval.ms`).
+//! 3. The member is reconciled with the target as far as possible ([`super::reconcile`]).
 
 mod join;
 mod validate;
@@ -29,20 +29,20 @@ use uuid::Uuid;
 pub(super) use join::check_instance;
 pub use validate::validate;
 
-/// A heartbeat and who sent it.
+/// A heartbeat request and its sender.
 #[derive(Debug, Clone)]
 pub struct Heartbeat {
     pub request: ConsumerGroupHeartbeatRequest,
     pub version: i16,
-    /// The id of a member that comes without one; made by the caller, since it is random.
+    /// The id to assign if the member has none. The caller generates it, because it is random.
     pub new_member_id: String,
     pub client_id: String,
-    /// As Kafka writes it: a slash and the address.
+    /// In Kafka's format: a slash followed by the address.
     pub client_host: String,
     pub sight: Sight,
 }
 
-/// What every operation on a group needs to know.
+/// The context of every operation on a group.
 #[derive(Clone, Copy)]
 pub struct Context<'a> {
     pub turn: &'a Turn,
@@ -50,7 +50,7 @@ pub struct Context<'a> {
 }
 
 impl Heartbeat {
-    /// What the member says it holds.
+    /// The partitions that the member reports as owned.
     pub fn owned(&self) -> Option<Partitions> {
         let topics = self.request.topic_partitions.as_ref()?;
         let mut owned = Partitions::new();
@@ -69,7 +69,7 @@ impl Heartbeat {
         matches!(self.request.member_epoch, LEAVING | LEAVING_STATIC)
     }
 
-    /// Says everything a member that joins has to say.
+    /// Whether the request has all the fields that a joining member must send.
     fn is_full(&self) -> bool {
         let request = &self.request;
         let subscribed =
@@ -77,7 +77,7 @@ impl Heartbeat {
         request.rebalance_timeout_ms != -1 && subscribed && request.topic_partitions.is_some()
     }
 
-    /// `metadata` with what this heartbeat says anew.
+    /// `metadata`, updated with the fields that this heartbeat sets.
     fn update(&self, metadata: &MemberMetadata) -> MemberMetadata {
         let request = &self.request;
         let said = |value: &Option<StrBytes>, before: &Option<String>| {
@@ -107,12 +107,12 @@ impl Heartbeat {
 }
 
 impl ConsumerGroup {
-    /// Serves a heartbeat that [`validate`] has let through and that is not one of leaving. A group
-    /// that is new has epoch 0. Changes are applied already; they are to be written.
+    /// Handles a heartbeat that has passed [`validate`] and is not a leave request. A new group has
+    /// epoch 0. The `changes` are already applied, and the caller must write them.
     ///
     /// # Errors
     /// `GROUP_MAX_SIZE_REACHED`, `UNKNOWN_MEMBER_ID`, `FENCED_MEMBER_EPOCH`, `FENCED_INSTANCE_ID`,
-    /// `UNRELEASED_INSTANCE_ID`, `INVALID_REGULAR_EXPRESSION`. Nothing has changed then.
+    /// `UNRELEASED_INSTANCE_ID`, `INVALID_REGULAR_EXPRESSION`. The group is unchanged on error.
     pub fn heartbeat(
         &mut self,
         cx: Context<'_>,
@@ -154,7 +154,7 @@ impl ConsumerGroup {
             .with_assignment(tell.then(|| assignment(member))))
     }
 
-    /// Steps 1 (from the epoch on) to 3, for members of both protocols.
+    /// Performs the epoch update of step 1, and steps 2 and 3, for members of both protocols.
     pub(super) fn move_on(
         &mut self,
         cx: Context<'_>,
@@ -203,14 +203,14 @@ impl ConsumerGroup {
     }
 }
 
-/// What a request says of its member.
+/// What a request reports about its member.
 pub(super) struct Update<'a> {
     pub id: &'a str,
     pub subscription_changed: bool,
     pub owned: Option<&'a Partitions>,
 }
 
-/// The partitions a member is to hold now.
+/// The member's current assignment, for the response.
 fn assignment(member: &Member) -> Assignment {
     let topics = member
         .current

@@ -1,4 +1,4 @@
-//! Leaving, of the member's own will or not.
+//! Removes members that leave or are fenced.
 
 use super::group::ConsumerGroup;
 use super::heartbeat::{Context, Heartbeat, check_instance};
@@ -11,7 +11,7 @@ use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
 
 impl ConsumerGroup {
-    /// Serves a heartbeat with epoch −1 or −2.
+    /// Handles a heartbeat with epoch -1 or -2.
     ///
     /// # Errors
     /// `UNKNOWN_MEMBER_ID`, `FENCED_INSTANCE_ID`.
@@ -36,7 +36,7 @@ impl ConsumerGroup {
             return Err(self.unknown_member(&id));
         };
         if request.member_epoch == LEAVING_STATIC {
-            // Its partitions wait for it until its session runs out.
+            // The member keeps its partitions until its session expires.
             let current = CurrentAssignment {
                 epoch: LEAVING_STATIC,
                 revoking: Held::new(),
@@ -51,7 +51,7 @@ impl ConsumerGroup {
             .with_member_epoch(request.member_epoch))
     }
 
-    /// Removes members that are there. The next heartbeat makes a new target assignment.
+    /// Removes existing members. The next heartbeat computes a new target assignment.
     pub fn fence(&mut self, turn: &Turn, ids: &[String], changes: &mut Vec<Change>) {
         for id in ids {
             self.remove_member(id, changes);

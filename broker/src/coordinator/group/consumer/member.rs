@@ -1,24 +1,24 @@
-//! A member of a consumer group, as its records have it.
+//! The stored state of a consumer group member.
 
 use super::partitions::{Held, Partitions};
 use bytes::Bytes;
 use std::collections::BTreeSet;
 
-/// Epoch of a member that joins anew.
+/// The epoch of a member that joins or rejoins.
 pub const JOINING: i32 = 0;
 /// Epoch in a heartbeat of a member that leaves.
 pub const LEAVING: i32 = -1;
-/// Epoch of a static member that leaves to come back.
+/// The epoch of a static member that leaves temporarily.
 pub const LEAVING_STATIC: i32 = -2;
 
-/// How far a member has come.
+/// The reconciliation state of a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MemberState {
-    /// Holds what its epoch's target assignment says.
+    /// The member owns the target assignment of its epoch.
     Stable,
-    /// Has been asked to give partitions up and still holds some of them.
+    /// The member has been asked to revoke partitions and still owns some of them.
     UnrevokedPartitions,
-    /// Waits for partitions that other members still hold.
+    /// The member waits for partitions that other members still own.
     UnreleasedPartitions,
     /// Written by a newer version.
     Unknown,
@@ -45,15 +45,15 @@ impl MemberState {
     }
 }
 
-/// What a member that speaks the classic protocol brought along (KIP-848, online migration).
+/// Additional metadata of a member that uses the classic protocol (KIP-848, online migration).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClassicMember {
     pub session_timeout_ms: i32,
-    /// Assignors it knows, in its order of preference, each with its serialised subscription.
+    /// The supported assignors in order of preference, each with its serialised subscription.
     pub protocols: Vec<(String, Bytes)>,
 }
 
-/// What a member says of itself.
+/// The metadata that a member reports about itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberMetadata {
     pub instance_id: Option<String>,
@@ -61,13 +61,13 @@ pub struct MemberMetadata {
     pub client_id: String,
     pub client_host: String,
     pub topics: BTreeSet<String>,
-    /// `None` or empty: no pattern.
+    /// The subscription pattern; `None` or empty if there is none.
     pub regex: Option<String>,
-    /// How long it may take to give partitions up; −1 until it has said so.
+    /// How long the member may take to revoke partitions; -1 until it has reported a value.
     pub rebalance_timeout_ms: i32,
-    /// The server-side assignor it would like.
+    /// The member's preferred server-side assignor.
     pub assignor: Option<String>,
-    /// `None`: it speaks the consumer protocol.
+    /// `None` if the member uses the consumer protocol.
     pub classic: Option<ClassicMember>,
 }
 
@@ -88,21 +88,22 @@ impl Default for MemberMetadata {
 }
 
 impl MemberMetadata {
-    /// The pattern it is subscribed to, if any.
+    /// The subscription pattern, if any.
     pub fn pattern(&self) -> Option<&str> {
         self.regex.as_deref().filter(|r| !r.is_empty())
     }
 }
 
-/// What a member holds, and at which epoch.
+/// A member's current assignment and epoch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CurrentAssignment {
     pub epoch: i32,
-    /// A heartbeat with this one is taken too: the answer that raised it may have been lost.
+    /// Heartbeats with this epoch are also accepted, because the response that raised the epoch may
+    /// have been lost.
     pub previous_epoch: i32,
     pub state: MemberState,
     pub assigned: Held,
-    /// To be given up: not assigned to anybody else before.
+    /// Partitions pending revocation, which cannot be assigned to another member yet.
     pub revoking: Held,
 }
 
@@ -139,7 +140,7 @@ impl CurrentAssignment {
     }
 }
 
-/// A member.
+/// A member of a consumer group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Member {
     pub metadata: MemberMetadata,

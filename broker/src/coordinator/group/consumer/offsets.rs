@@ -1,4 +1,4 @@
-//! Who may commit offsets to a consumer group, and fetch them.
+//! Validates offset commits and fetches for a consumer group.
 
 use super::group::ConsumerGroup;
 use super::member::Member;
@@ -9,30 +9,31 @@ use uuid::Uuid;
 /// First version of OffsetCommit that members of the consumer protocol may use.
 const FIRST_COMMIT_VERSION: i16 = 9;
 
-/// Who commits.
+/// The member that commits offsets.
 #[derive(Debug, Clone, Copy)]
 pub struct Committer<'a> {
     pub member_id: &'a str,
-    /// Epoch, or generation of a member of the classic protocol; negative: none.
+    /// The member epoch, or the generation of a classic member; negative if there is none.
     pub epoch: i32,
     /// Version of the OffsetCommit request; `None` for TxnOffsetCommit.
     pub version: Option<i16>,
 }
 
 impl ConsumerGroup {
-    /// Whether a commit of offsets for these partitions is taken. An older epoch is taken too for
-    /// partitions the member has held since (KIP-1251): nobody else can have committed for them.
+    /// Validates an offset commit for these partitions. An older epoch is accepted for partitions
+    /// that the member has owned since that epoch (KIP-1251), because no other member can have
+    /// committed them.
     ///
     /// # Errors
-    /// `UNKNOWN_MEMBER_ID`, `STALE_MEMBER_EPOCH`, `UNSUPPORTED_VERSION`; of a member of the classic
-    /// protocol `ILLEGAL_GENERATION`.
+    /// `UNKNOWN_MEMBER_ID`, `STALE_MEMBER_EPOCH`, `UNSUPPORTED_VERSION`; `ILLEGAL_GENERATION` for a
+    /// classic member.
     pub fn check_commit(
         &self,
         committer: Committer<'_>,
         partitions: &[(Uuid, i32)],
     ) -> Result<(), Refused> {
         if committer.epoch < 0 && self.members.is_empty() {
-            // An administrator, or a consumer that assigns partitions to itself.
+            // An admin client, or a consumer with manually assigned partitions.
             return Ok(());
         }
         let member = self
@@ -64,10 +65,10 @@ impl ConsumerGroup {
         check_epoch(member, committer.epoch)
     }
 
-    /// Whether a fetch of committed offsets is answered; without a member it always is.
+    /// Validates an offset fetch. A fetch without a member is always allowed.
     ///
     /// # Errors
-    /// As for [`ConsumerGroup::check_commit`].
+    /// See [`ConsumerGroup::check_commit`].
     pub fn check_fetch(&self, member_id: Option<&str>, epoch: i32) -> Result<(), Refused> {
         let Some(id) = member_id.filter(|_| epoch >= 0) else {
             return Ok(());

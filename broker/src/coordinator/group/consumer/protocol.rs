@@ -1,4 +1,4 @@
-//! A consumer group as the shard sees it.
+//! The shard's interface to a consumer group.
 
 use super::classic::PROTOCOL_TYPE;
 use super::group::ConsumerGroup;
@@ -40,7 +40,7 @@ impl Protocol for ConsumerGroup {
             && request.member_id.is_empty()
             && request.instance_id.is_none();
         if transactional && names_nobody {
-            // Producers need not say for which member they commit.
+            // A producer need not identify the member that it commits for.
             return Ok(());
         }
         let committer = Committer {
@@ -64,7 +64,7 @@ impl Protocol for ConsumerGroup {
     }
 
     fn ages_from(&self, offset: &Committed) -> Option<i64> {
-        // Those of topics somebody is subscribed to are kept anyway.
+        // Offsets of subscribed topics are kept regardless.
         Some(offset.commit_ms)
     }
 

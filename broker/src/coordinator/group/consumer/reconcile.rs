@@ -1,9 +1,9 @@
-//! One step of a member from what it holds towards its target assignment (KIP-848).
+//! One reconciliation step of a member towards its target assignment (KIP-848).
 //!
-//! A member first gives up what is not its any more, and only when its heartbeat shows that it has
-//! done so does it move to the target's epoch and get what is free. What other members still hold
-//! it gets later. So a member that is slow to give up a partition holds up nobody but the one who
-//! waits for that very partition.
+//! A member first revokes the partitions that are no longer in its target. Only when its heartbeat
+//! confirms this does it advance to the target epoch and receive the partitions that are free.
+//! Partitions that other members still own follow later. A member that is slow to revoke a
+//! partition therefore delays only the member that waits for that partition.
 
 use super::member::{CurrentAssignment, Member, MemberState};
 use super::partitions::{Held, Partitions, holds};
@@ -12,23 +12,23 @@ use kafka_protocol::error::ResponseError;
 use std::collections::BTreeSet;
 use uuid::Uuid;
 
-/// Where a member is to go.
+/// The inputs of a reconciliation step.
 pub struct Towards<'a> {
     pub target_epoch: i32,
     pub target: &'a Partitions,
-    /// Existing topics it is subscribed to.
+    /// The existing topics that the member subscribes to.
     pub subscribed: &'a BTreeSet<Uuid>,
-    /// What its heartbeat says it holds, if it says so.
+    /// The owned partitions, if the heartbeat reports them.
     pub owned: Option<&'a Partitions>,
-    /// Its subscription has just changed.
+    /// Whether the member's subscription has just changed.
     pub subscription_changed: bool,
 }
 
 impl Towards<'_> {
-    /// What the member is to hold next; unchanged when it can go no further for now.
+    /// Computes the member's next assignment, which is unchanged if the member cannot advance yet.
     ///
     /// # Errors
-    /// `FENCED_MEMBER_EPOCH` for a member in a state that a newer version wrote.
+    /// `FENCED_MEMBER_EPOCH` for a member whose state was written by a newer version.
     pub fn step(
         &self,
         member: &Member,
@@ -59,7 +59,7 @@ impl Towards<'_> {
         }
     }
 
-    /// Without word from the member we have to suppose that it still holds everything.
+    /// If the member has not reported its partitions, assume that it still owns all of them.
     fn still_owns(&self, revoking: &Held) -> bool {
         let Some(owned) = self.owned else {
             return true;
@@ -94,7 +94,7 @@ impl Towards<'_> {
             }
         }
         if !revoking.is_empty() && self.still_owns(&revoking) {
-            // It stays in its epoch until it has let go.
+            // The member stays in its epoch until it has revoked the partitions.
             return CurrentAssignment {
                 epoch: current.epoch,
                 previous_epoch: current.previous_epoch,
@@ -123,8 +123,8 @@ impl Towards<'_> {
         }
         CurrentAssignment {
             epoch: self.target_epoch,
-            // While the epoch stays, so does the one before it: however often an answer is lost,
-            // the member may come with either.
+            // The previous epoch changes only when the epoch does, so the member may use either,
+            // however many responses are lost.
             previous_epoch: if current.epoch == self.target_epoch {
                 current.previous_epoch
             } else {
@@ -140,7 +140,7 @@ impl Towards<'_> {
         }
     }
 
-    /// Takes away the topics that it is not subscribed to any more.
+    /// Revokes the topics that the member no longer subscribes to.
     fn without_unsubscribed(&self, current: &CurrentAssignment) -> CurrentAssignment {
         let mut next = current.clone();
         next.assigned

@@ -1,8 +1,8 @@
 //! The records of a consumer group in `__consumer_offsets`, in Kafka's formats
 //! (`group-coordinator/src/main/resources/common/message/ConsumerGroup*.json`).
 //!
-//! A key begins with the record's type, a value with its version, 0. Keys are written in the fixed
-//! form, values in the flexible one. Tags this build does not know are skipped.
+//! A key begins with the record type, and a value with its version, 0. Keys use the non-flexible
+//! encoding, values the flexible one. Unknown tags are skipped.
 
 pub(in crate::coordinator::group) mod assignment;
 mod member_metadata;
@@ -15,7 +15,7 @@ use crate::coordinator::{Malformed, NewRecord, Reader, Writer};
 use std::collections::BTreeSet;
 
 const METADATA: i16 = 3;
-/// Written by Kafka before 4.1; the hash in METADATA has taken its place.
+/// Written by Kafka before 4.1; replaced by the hash in METADATA.
 const PARTITION_METADATA: i16 = 4;
 const MEMBER: i16 = 5;
 const TARGET: i16 = 6;
@@ -26,29 +26,29 @@ const REGEX: i16 = 16;
 /// The only version of all values.
 const VALUE_VERSION: i16 = 0;
 
-/// Value of a group.
+/// The value of a group's metadata record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GroupMetadata {
     pub epoch: i32,
-    /// Changes with the topics the group is subscribed to; 0 without any.
+    /// A hash of the subscribed topics' metadata; 0 if there are none.
     pub metadata_hash: i64,
 }
 
-/// A pattern and the topics it names.
+/// A pattern and the topics that it matches.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ResolvedRegex {
     pub topics: BTreeSet<String>,
-    /// Of the metadata it was resolved with.
+    /// The version of the metadata that the pattern was resolved against.
     pub version: i64,
-    /// Milliseconds since 1970.
+    /// Milliseconds since the Unix epoch.
     pub timestamp_ms: i64,
 }
 
-/// What a record says of its group; `None` is a tombstone.
+/// The change that one record makes to its group. `None` is a tombstone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
     Group(Option<GroupMetadata>),
-    /// Of Kafka before 4.1: passed over.
+    /// Written by Kafka before 4.1; ignored.
     PartitionMetadata,
     Member(String, Option<MemberMetadata>),
     /// Epoch of the target assignment.
@@ -78,7 +78,7 @@ impl Change {
         }
     }
 
-    /// As it is written for `group`.
+    /// Encodes the change as a record of `group`.
     pub fn encode(&self, group: &str) -> NewRecord {
         let (kind, second) = match self {
             Change::Group(_) => (METADATA, None),
@@ -135,10 +135,10 @@ impl Change {
     }
 }
 
-/// Reads a record; `Ok(None)` when its key is of another kind.
+/// Decodes a record. Returns `Ok(None)` if its key is of another type.
 ///
 /// # Errors
-/// When it is of a consumer group and cannot be read.
+/// Fails if a consumer group record is malformed.
 pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<GroupRecord>, Malformed> {
     let mut reader = Reader::new(key);
     let kind = reader.i16()?;
@@ -154,7 +154,7 @@ pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<GroupRecord>, M
         Some(bytes) => {
             let mut reader = Reader::new(bytes);
             if reader.i16()? != VALUE_VERSION {
-                return Err(Malformed("a value of an unknown version"));
+                return Err(Malformed("unknown value version"));
             }
             Some(reader)
         }

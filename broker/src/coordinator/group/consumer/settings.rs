@@ -3,7 +3,7 @@
 use super::assignor::Assignor;
 use crate::config::table::{FixedValues, GroupValues};
 
-/// Which way a group may change its protocol while it has members (KIP-848).
+/// The directions in which a non-empty group may change its protocol (KIP-848).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MigrationPolicy {
     Disabled,
@@ -13,7 +13,7 @@ pub enum MigrationPolicy {
 }
 
 impl MigrationPolicy {
-    /// `group.consumer.migration.policy`; unknown words count as disabled.
+    /// Parses `group.consumer.migration.policy`. Unknown values mean disabled.
     pub fn of(word: &str) -> MigrationPolicy {
         match word.to_ascii_lowercase().as_str() {
             "bidirectional" => MigrationPolicy::Bidirectional,
@@ -32,17 +32,17 @@ impl MigrationPolicy {
     }
 }
 
-/// What holds for one group: the broker's settings and the group's own.
+/// The effective settings of one group: the broker's, with the group's overrides.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConsumerGroupSettings {
-    /// A member silent for this long is removed.
+    /// A member is removed if it sends no heartbeat for this long.
     pub session_timeout_ms: i32,
-    /// Members are told to send heartbeats this often.
+    /// The heartbeat interval that is sent to members.
     pub heartbeat_interval_ms: i32,
-    /// Time from one target assignment to the next one, at least.
+    /// The minimum time between two target assignments.
     pub assignment_interval_ms: i32,
     pub max_size: usize,
-    /// Those that may be asked for; the first is used when nobody asks.
+    /// The assignors that members may request; the first is the default.
     pub assignors: Vec<Assignor>,
     pub migration: MigrationPolicy,
 }

@@ -1,5 +1,5 @@
-//! Consumer groups in the shard: which group a request is for, changing a group's protocol, and
-//! what is written. The rules are in the files beside this one.
+//! Consumer groups in the shard: request routing, protocol migration and writing records. The group
+//! logic is in the sibling modules.
 
 #[cfg(test)]
 pub(in crate::coordinator::group) mod tests;
@@ -23,7 +23,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-/// First version of JoinGroup whose new members come again with the id they were given (KIP-394).
+/// The first JoinGroup version in which new members rejoin with their assigned id (KIP-394).
 const KNOWN_MEMBER_ID: i16 = 4;
 
 fn text(s: &str) -> StrBytes {
@@ -53,7 +53,7 @@ impl GroupShard {
         matches!(self.groups.get(id), Some(Group::Consumer(_)))
     }
 
-    /// ConsumerGroupHeartbeat.
+    /// Handles ConsumerGroupHeartbeat.
     pub(in super::super) fn consumer_heartbeat(
         &mut self,
         turn: &Turn,
@@ -102,8 +102,8 @@ impl GroupShard {
         Ok(answer)
     }
 
-    /// The group has another protocol, or is not there at all: a member that joins makes it a
-    /// consumer group if it can.
+    /// The group uses another protocol or does not exist. A joining member converts or creates it
+    /// if possible.
     fn consumer_heartbeat_new(
         &mut self,
         cx: Context<'_>,
@@ -128,7 +128,7 @@ impl GroupShard {
             tracing::info!(
                 group = id,
                 members = classic.members.len(),
-                "a classic group is now a consumer group"
+                "upgraded classic group to consumer group"
             );
             migrate::dismiss(&mut ctx, classic);
         }
@@ -138,7 +138,7 @@ impl GroupShard {
         Ok(answer)
     }
 
-    /// Where only members of the classic protocol are left, the group becomes a classic one.
+    /// Downgrades the group to a classic group if only classic members are left.
     fn maybe_downgrade(
         &mut self,
         cx: Context<'_>,
@@ -163,20 +163,20 @@ impl GroupShard {
         tracing::info!(
             group = id,
             members = stored.members.len(),
-            "a consumer group is now a classic one"
+            "downgraded consumer group to classic group"
         );
         let classic = ClassicGroup::from_stored(id, stored);
         self.groups.insert(id.to_owned(), Group::Classic(classic));
         if let Some((mut ctx, group)) = self.classic(cx.turn, effects, id) {
             classic::store(&mut ctx, group);
             classic::loaded(&mut ctx, group);
-            // All join again, and bring their other protocols along.
+            // All members rejoin, and report their other protocols again.
             classic::prepare_rebalance(&mut ctx, group);
         }
         true
     }
 
-    /// JoinGroup of a consumer group.
+    /// Handles JoinGroup for a consumer group.
     pub(in super::super) fn join_consumer(
         &mut self,
         turn: &Turn,
@@ -216,7 +216,7 @@ impl GroupShard {
             Ok(Joined::MemberIdRequired(member)) => {
                 classic::join_error(&member, ResponseError::MemberIdRequired)
             }
-            // A static member has taken the place of the last one that spoke the consumer protocol.
+            // A static member has replaced the last member that used the consumer protocol.
             Ok(Joined::Joined { member_id, .. }) if downgraded => {
                 classic::join_error(&member_id, ResponseError::RebalanceInProgress)
             }
@@ -232,7 +232,7 @@ impl GroupShard {
         }
     }
 
-    /// SyncGroup of a consumer group.
+    /// Handles SyncGroup for a consumer group.
     pub(in super::super) fn sync_consumer(
         &mut self,
         turn: &Turn,
@@ -268,7 +268,7 @@ impl GroupShard {
         }
     }
 
-    /// Heartbeat of a consumer group.
+    /// Handles Heartbeat for a consumer group.
     pub(in super::super) fn heartbeat_consumer(
         &mut self,
         turn: &Turn,
@@ -287,7 +287,7 @@ impl GroupShard {
         result.map_err(|r| r.error)
     }
 
-    /// LeaveGroup of a consumer group; the result of each member in order.
+    /// Handles LeaveGroup for a consumer group, and returns the result for each member in order.
     pub(in super::super) fn leave_consumer(
         &mut self,
         turn: &Turn,
@@ -327,7 +327,7 @@ impl GroupShard {
         results
     }
 
-    /// Removes the members whose time is up.
+    /// Removes the members whose deadlines have passed.
     pub(in super::super) fn expire_consumers(
         &mut self,
         turn: &Turn,
@@ -356,7 +356,7 @@ impl GroupShard {
         self.watch(id);
     }
 
-    /// Begins the timers after loading.
+    /// Starts the timers after loading.
     pub(in super::super) fn start_consumer(&mut self, turn: &Turn, id: &str) {
         let settings = self.consumer_settings(turn, id);
         if let Some(group) = self.consumer(id) {
@@ -365,7 +365,7 @@ impl GroupShard {
         }
     }
 
-    /// Takes over a record while loading; whether it is one of a consumer group.
+    /// Applies a record while loading, and returns whether it is a consumer group record.
     pub(in super::super) fn replay_consumer(
         &mut self,
         record: &Record<'_>,
@@ -380,7 +380,7 @@ impl GroupShard {
             return Ok(true);
         }
         if !self.is_consumer(&id) {
-            // Tombstones of a group that has gone, or has changed its protocol since.
+            // A tombstone of a group that was deleted or has since changed its protocol.
             if change.is_tombstone() {
                 return Ok(true);
             }
@@ -393,7 +393,7 @@ impl GroupShard {
         Ok(true)
     }
 
-    /// ConsumerGroupDescribe.
+    /// Handles ConsumerGroupDescribe.
     pub(in super::super) fn describe_consumer(
         &self,
         turn: &Turn,

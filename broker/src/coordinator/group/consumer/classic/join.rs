@@ -1,4 +1,4 @@
-//! JoinGroup to a consumer group.
+//! JoinGroup for a consumer group.
 
 use super::embedded::Subscription;
 use super::{Identity, PROTOCOL_TYPE};
@@ -14,7 +14,7 @@ use kafka_protocol::error::ResponseError;
 #[derive(Debug, Clone)]
 pub struct Join<'a> {
     pub who: Identity<'a>,
-    /// The id of a member that comes without one.
+    /// The id to assign if the member has none.
     pub new_member_id: &'a str,
     pub client_id: &'a str,
     pub client_host: &'a str,
@@ -23,14 +23,15 @@ pub struct Join<'a> {
     pub protocol_type: &'a str,
     /// Assignors with their serialised subscriptions.
     pub protocols: Vec<(String, Bytes)>,
-    /// The version wants dynamic members to come with the id they were given (KIP-394).
+    /// Whether the request version requires a dynamic member to rejoin with its assigned id
+    /// (KIP-394).
     pub needs_member_id: bool,
 }
 
-/// How a JoinGroup is answered.
+/// The result of a JoinGroup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Joined {
-    /// `MEMBER_ID_REQUIRED`: the member is to come again with this id.
+    /// `MEMBER_ID_REQUIRED`: the member must rejoin with this id.
     MemberIdRequired(String),
     Joined {
         member_id: String,
@@ -40,11 +41,11 @@ pub enum Joined {
 }
 
 impl ConsumerGroup {
-    /// Serves JoinGroup. Nobody waits: the answer is there at once.
+    /// Handles JoinGroup. The request is never parked.
     ///
     /// # Errors
     /// `GROUP_MAX_SIZE_REACHED`, `INCONSISTENT_GROUP_PROTOCOL`, `UNKNOWN_MEMBER_ID`,
-    /// `FENCED_INSTANCE_ID`. Nothing has changed then.
+    /// `FENCED_INSTANCE_ID`. The group is unchanged on error.
     pub fn classic_join(
         &mut self,
         cx: Context<'_>,
@@ -105,7 +106,8 @@ impl ConsumerGroup {
         })
     }
 
-    /// The first protocol and its subscription, if the other classic members know one of them too.
+    /// Returns the first protocol and its subscription, if the other classic members support one of
+    /// the member's protocols.
     fn check_protocols(&self, join: &Join<'_>) -> Result<(String, Subscription), Refused> {
         let inconsistent = || {
             Refused::new(

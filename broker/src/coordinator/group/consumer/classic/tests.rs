@@ -102,7 +102,7 @@ impl Classic {
         told.map_err(|r| r.error)
     }
 
-    /// A heartbeat, and joining again when told to.
+    /// Sends a heartbeat, and rejoins if the coordinator asks for it.
     fn beat(&mut self, world: &mut World) -> Result<(), ResponseError> {
         match self.heartbeat(world) {
             Err(ResponseError::RebalanceInProgress) => self.join(world),
@@ -169,7 +169,7 @@ fn a_group_goes_over_member_by_member_and_back() {
     assert!(!world.group.is_all_classic());
     assert_same(&world.group, &world.replayed());
 
-    // The one with the consumer protocol leaves.
+    // The member that uses the consumer protocol leaves.
     z.leave(&mut world, -1).unwrap();
     assert!(world.group.is_all_classic());
     for _ in 0..3 {
@@ -199,7 +199,7 @@ fn a_classic_member_joins_a_consumer_group() {
     }
     c.beat(&mut world).unwrap();
     assert_eq!((a.count(), c.count()), (2, 2));
-    // Its session timeout is its own.
+    // The classic member has its own session timeout.
     world.pass(9_999);
     assert_eq!(world.group.member_count(), 2);
     world.pass(1);
@@ -229,7 +229,7 @@ fn requests_of_classic_members_are_checked() {
         error(group.classic_heartbeat(cx, of("nobody"), 1)),
         ResponseError::UnknownMemberId
     );
-    // A member of the consumer protocol is none of the classic one.
+    // A member of the consumer protocol is unknown to classic requests.
     assert_eq!(
         error(group.classic_heartbeat(cx, of("a"), a.epoch)),
         ResponseError::UnknownMemberId
@@ -270,12 +270,12 @@ fn embedded_bytes_of_any_kind_are_read_or_refused() {
     }
     let mut held = Partitions::new();
     held.insert(Uuid::from_u128(9), [1].into());
-    // A topic that is gone is left out.
+    // A deleted topic is omitted.
     let bytes = embedded::encode_assignment(3, &held, &image);
     assert_eq!(bytes.as_ref(), [0, 3, 0, 0, 0, 0, 255, 255, 255, 255]);
 }
 
-/// In between, joining again would bring nothing.
+/// Until then, rejoining would change nothing.
 #[test]
 fn members_join_again_when_the_next_assignment_is_due() {
     let mut world = World::new(&[("t", 4)]);

@@ -1,4 +1,4 @@
-//! Who may speak for a member.
+//! Admits members and validates their identity.
 
 use super::{Context, Heartbeat};
 use crate::coordinator::group::consumer::group::ConsumerGroup;
@@ -11,8 +11,8 @@ use crate::metadata::changes::Refused;
 use kafka_protocol::error::ResponseError;
 
 impl ConsumerGroup {
-    /// The member a heartbeat is of; a static one that comes back takes the place of its former
-    /// self.
+    /// Returns the id of the heartbeat's member. A static member that rejoins replaces its previous
+    /// incarnation.
     pub(super) fn admit(
         &mut self,
         cx: Context<'_>,
@@ -59,7 +59,7 @@ impl ConsumerGroup {
     }
 
     /// # Errors
-    /// `GROUP_MAX_SIZE_REACHED` when `id` is not a member and no more are taken.
+    /// `GROUP_MAX_SIZE_REACHED` if `id` is not a member and the group is full.
     pub(in super::super) fn check_room(&self, id: &str, max_size: usize) -> Result<(), Refused> {
         if self.members.len() < max_size || self.members.contains_key(id) {
             return Ok(());
@@ -77,7 +77,7 @@ impl ConsumerGroup {
         )
     }
 
-    /// A static member of this protocol gives its place up by leaving with epoch −2.
+    /// A static member of this protocol releases its instance id by leaving with epoch -2.
     fn check_released(&self, former: &str, id: &str, instance: &str) -> Result<(), Refused> {
         let member = &self.members[former];
         if member.current.epoch == LEAVING_STATIC || member.metadata.classic.is_some() {
@@ -92,7 +92,8 @@ impl ConsumerGroup {
         ))
     }
 
-    /// Puts `id` in the place of the static member `former`, with its subscription and assignment.
+    /// Replaces the static member `former` with `id`, which inherits its subscription and
+    /// assignment.
     pub(in super::super) fn replace_static(
         &mut self,
         former: &str,
@@ -115,8 +116,8 @@ impl ConsumerGroup {
         self.change(changes, Change::Current(id, Some(current)));
     }
 
-    /// Removes everything of a member. The order is Kafka's: a replay that stops in between leaves
-    /// no assignment without its member.
+    /// Removes all records of a member, in Kafka's order, so that a partial replay leaves no
+    /// assignment without its member.
     pub(in super::super) fn remove_member(&mut self, id: &str, changes: &mut Vec<Change>) {
         self.change(changes, Change::Current(id.to_owned(), None));
         self.change(changes, Change::TargetMember(id.to_owned(), None));
@@ -125,7 +126,7 @@ impl ConsumerGroup {
 }
 
 /// # Errors
-/// `FENCED_INSTANCE_ID` when another member has the instance id.
+/// `FENCED_INSTANCE_ID` if another member owns the instance id.
 pub(in super::super) fn check_instance(
     owner: &str,
     id: &str,
@@ -140,8 +141,9 @@ pub(in super::super) fn check_instance(
     ))
 }
 
-/// Takes the member's epoch, the one before it (whose answer may have been lost) when nothing is
-/// held that is not assigned, and 0 from a member that joins again.
+/// Accepts the member's current epoch, and 0 from a member that rejoins. Also accepts the previous
+/// epoch, since a response may have been lost, if the member owns only partitions that are assigned
+/// to it.
 fn check_epoch(member: &Member, epoch: i32, owned: Option<&Partitions>) -> Result<(), Refused> {
     let current = &member.current;
     let late = epoch == current.previous_epoch && owned.is_some_and(|o| current.covers(o));

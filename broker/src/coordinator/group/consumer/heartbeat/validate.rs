@@ -1,4 +1,4 @@
-//! What a heartbeat must say, whatever the group.
+//! Heartbeat validation that does not depend on the group's state.
 
 use super::Heartbeat;
 use crate::coordinator::group::consumer::assignor::Assignor;
@@ -8,10 +8,10 @@ use crate::metadata::changes::Refused;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::protocol::StrBytes;
 
-/// First version in which clients make their member ids (KIP-1082).
+/// The first version in which clients generate their member ids (KIP-1082).
 const FIRST_WITH_CLIENTS_MEMBER_ID: i16 = 1;
 
-/// Checks a heartbeat by itself.
+/// Validates the fields of a heartbeat.
 ///
 /// # Errors
 /// `INVALID_REQUEST`, `UNSUPPORTED_ASSIGNOR`.

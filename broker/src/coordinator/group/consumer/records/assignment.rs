@@ -64,7 +64,7 @@ pub fn decode_current(r: &mut Reader<'_>) -> Result<CurrentAssignment, Malformed
     })
 }
 
-/// Without epochs, as Kafka before 4.3 wrote it, the member's epoch stands for all.
+/// Kafka before 4.3 wrote no assignment epochs; the member epoch is then used for all partitions.
 fn decode_held(r: &mut Reader<'_>, member_epoch: i32) -> Result<Held, Malformed> {
     let topics = r.array_of(true, |r| {
         let topic = r.uuid()?;

@@ -21,7 +21,7 @@ pub fn encode(w: &mut Writer, v: &MemberMetadata) {
         None => w.no_tags(),
         Some(classic) => {
             let mut field = Writer::default();
-            // A tagged struct that may be null says first that it is not.
+            // A nullable tagged struct begins with a presence marker.
             field.i8(1).i32(classic.session_timeout_ms);
             field.array_of(true, &classic.protocols, |w, (name, metadata)| {
                 w.string(true, name).bytes(true, metadata).no_tags();

@@ -111,7 +111,7 @@ proptest! {
     }
 }
 
-/// Bytes made by hand from Kafka's message definitions.
+/// The expected bytes are derived from Kafka's message definitions.
 #[test]
 fn bytes_are_kafkas() {
     let record = Change::Group(Some(GroupMetadata {
@@ -141,7 +141,7 @@ fn bytes_are_kafkas() {
     expected.extend_from_slice(&[2, 0, 0, 0, 9, 1, 0, 5, 2, 0, 0, 0, 3, 1, 0]);
     assert_eq!(record.value.as_deref(), Some(expected.as_slice()));
 
-    // As Kafka 4.0 wrote it, without epochs: those of the member.
+    // Kafka 4.0 wrote no assignment epochs, so the member epoch is used.
     let mut old = vec![0, 0, 0, 0, 0, 3, 0, 0, 0, 2, 0, 2];
     old.extend_from_slice(topic.as_bytes());
     old.extend_from_slice(&[2, 0, 0, 0, 9, 0, 1, 0]);

@@ -1,4 +1,4 @@
-//! Both protocols in one shard: requests in, records and answers out.
+//! Tests both protocols in one shard: requests in, records and responses out.
 
 use crate::config::{BrokerConfig, Settings, Source};
 use crate::coordinator::group::consumer::classic::PROTOCOL_TYPE;
@@ -99,7 +99,7 @@ impl World {
 
     pub(in crate::coordinator::group) fn ask(&mut self, request: Request) -> Answer {
         let token = self.start(request);
-        self.answers.remove(&token).expect("answered at once")
+        self.answers.remove(&token).expect("an immediate response")
     }
 
     pub(in crate::coordinator::group) fn pass(&mut self, ms: i64) {
@@ -109,7 +109,7 @@ impl World {
         self.carry_out(effects);
     }
 
-    /// What another broker builds from what was written.
+    /// Checks that replaying the written records rebuilds the same state.
     pub(in crate::coordinator::group) fn check_replay(&self) {
         let mut other = GroupShard::new(GroupConfig::of(&config(&[])));
         for (offset, record) in self.written.iter().enumerate() {
@@ -176,7 +176,7 @@ impl World {
             new_member_id: format!("new-{}", self.next_token),
             client_id: "c".to_owned(),
             client_host: "/127.0.0.1".to_owned(),
-            // New members are taken at once.
+            // In this version, new members are admitted immediately.
             version: 3,
             session_timeout_ms: 10_000,
             rebalance_timeout_ms: 20_000,
@@ -244,7 +244,7 @@ impl World {
         }
     }
 
-    /// TxnOffsetCommit of a transaction that is under way.
+    /// Sends TxnOffsetCommit for an open transaction.
     fn commit_transactional(
         &mut self,
         member: &str,
@@ -283,7 +283,7 @@ impl World {
         }
     }
 
-    /// State and type as ListGroups has them.
+    /// The state and type that ListGroups reports.
     fn listed(&mut self) -> Vec<(&'static str, &'static str)> {
         let request = Request::List {
             states: Vec::new(),
@@ -295,7 +295,8 @@ impl World {
         }
     }
 
-    /// A classic group of one stable member with all partitions; its id and generation.
+    /// Creates a stable classic group whose one member has all partitions. Returns the member's id
+    /// and generation.
     fn classic_group(&mut self) -> (String, i32) {
         self.classic_group_with(assignment(&[0, 1, 2, 3]))
     }
@@ -335,7 +336,7 @@ fn a_classic_group_goes_over_while_it_works_and_back() {
     assert_eq!(world.listed(), [("Reconciling", "consumer")]);
     world.check_replay();
 
-    // The old one is told to join again, gives two partitions up, and has the rest.
+    // The classic member is asked to rejoin, revokes two partitions and keeps the rest.
     let again = Err(ResponseError::RebalanceInProgress);
     assert_eq!(world.heartbeat(&old, generation), again);
     let token = world.join(&old, "range");
@@ -353,7 +354,7 @@ fn a_classic_group_goes_over_while_it_works_and_back() {
     assert_eq!(world.commit(&old, generation + 1, 7), None);
     world.check_replay();
 
-    // The new one leaves: the group is a classic one again, which begins a rebalance.
+    // The new member leaves, so the group is downgraded and starts a rebalance.
     assert_eq!(world.beat("new", -1).error_code, 0);
     assert_eq!(world.listed(), [("PreparingRebalance", "classic")]);
     world.check_replay();
@@ -402,7 +403,7 @@ fn the_policy_decides() {
     world.beat("new", -1);
     assert_eq!(world.listed(), [("Assigning", "consumer")]);
 
-    // A group that is no consumers' cannot go over.
+    // A group with another protocol type cannot be upgraded.
     let mut world = World::new(&[]);
     let token = world.start(Request::Join(JoinRequest {
         group: "g".to_owned(),
@@ -418,7 +419,7 @@ fn the_policy_decides() {
     assert_eq!(error, ResponseError::GroupIdNotFound.code());
 }
 
-/// Kafka Streams sends its tasks with the partitions, which a consumer group could not.
+/// Kafka Streams sends its tasks with the assignment, which a consumer group cannot carry.
 #[test]
 fn a_group_whose_assignor_says_more_than_partitions_stays_classic() {
     let mut with_data = assignment(&[0, 1, 2, 3]).to_vec();
@@ -455,7 +456,7 @@ fn a_group_nobody_is_in_takes_whoever_comes() {
     world.check_replay();
 }
 
-/// Every request is answered or parked, also where nobody is left to know who asks.
+/// Every request gets a response or is parked, even if the group is empty.
 #[test]
 fn members_of_before_are_told_that_nobody_knows_them() {
     let mut world = World::new(&[]);
@@ -519,7 +520,7 @@ fn commits_need_the_members_epoch() {
         world.commit("", -1, 9),
         Some(ResponseError::UnknownMemberId)
     );
-    // Nobody may delete it, and a join of the classic protocol is one of its members.
+    // A non-empty group cannot be deleted.
     let deleted = world.ask(Request::DeleteGroups(vec!["g".to_owned()]));
     assert_eq!(
         deleted,
@@ -536,7 +537,7 @@ fn commits_need_the_members_epoch() {
     );
 }
 
-/// A member is described with all partitions that nobody else can have yet.
+/// A member's description includes all partitions that no other member can own yet.
 #[test]
 fn partitions_are_shown_until_they_are_given_up() {
     let mut world = World::new(&[]);
@@ -570,7 +571,7 @@ fn producers_commit_with_a_members_epoch_or_without_a_member() {
     assert_eq!(world.commit_transactional("", 1, 0), unknown);
     let illegal = Some(ResponseError::IllegalGeneration);
     assert_eq!(world.commit_transactional("a", 2, 0), illegal);
-    // Another member comes and goes, and the first keeps its partitions all the time.
+    // Another member joins and leaves while the first keeps its partitions.
     world.beat("b", 0);
     world.beat("b", -1);
     assert_eq!(world.beat("a", 1).member_epoch, 3);
