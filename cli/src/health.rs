@@ -1,4 +1,4 @@
-//! `tidelog health`: asks the HTTP endpoint of the broker beside it, for images without a shell.
+//! `tidelog health`: probes the local broker's HTTP endpoint, for container images without a shell.
 
 use crate::reasons::{self, Reasons};
 use crate::start::Settings;
@@ -10,27 +10,27 @@ use std::time::{Duration, Instant};
 use tidelog_broker::config::Address;
 use tidelog_commands::{amounts, color};
 
-/// How long one answer may take.
+/// Timeout for one request.
 const LIMIT: Duration = Duration::from_secs(3);
-/// Pause between two looks.
+/// Interval between probes.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
-/// Longest answer that is read.
+/// Maximum response size.
 const ANSWER_BYTES_MAX: u64 = 64 * 1024;
 
-/// Succeeds when the broker answers; its settings say where.
+/// Succeeds if the broker responds at the address in its settings.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  tidelog health --ready --config /etc/tidelog/broker.toml\n  \
-                  tidelog health --ready --wait 60    as soon as it is ready, or why not\n  \
-                  tidelog cluster status              the whole cluster"
+    after_help = "Examples:\n  tidelog health --ready --config /etc/tidelog/broker.toml\n  tidelog \
+         health --ready --wait 60    wait until it is ready, or show why not\n  tidelog cluster \
+         status              check the whole cluster"
 )]
 pub struct Health {
     #[command(flatten)]
     settings: Settings,
-    /// Also that it serves clients: the cluster has a majority, and all replicas here are open
+    /// Also check readiness: the cluster has a quorum and all local replicas are open
     #[arg(long)]
     ready: bool,
-    /// Wait until it is well, for at most so long
+    /// Wait up to this long for the broker to become healthy
     #[arg(
         long,
         value_name = "SECONDS",
@@ -57,7 +57,7 @@ impl Health {
     }
 }
 
-/// Looks until it is well, and says on standard error what is waited for.
+/// Probes until the broker is healthy, printing the reason for waiting to standard error.
 fn wait(look: impl Fn() -> Result<String>, limit: Duration) -> Result<String> {
     let began = Instant::now();
     let mut reasons = Reasons::default();
@@ -75,26 +75,27 @@ fn wait(look: impl Fn() -> Result<String>, limit: Duration) -> Result<String> {
     }
 }
 
-/// What a broker that is well says.
+/// Returns the response body if the broker is healthy.
 fn look(listener: &str, path: &str) -> Result<String> {
     let url = format!("http://{listener}{path}");
     let (status, body) = get(listener, path).map_err(|error| {
         let cause = error.downcast_ref::<std::io::Error>();
         if cause.is_some_and(|cause| cause.kind() == ErrorKind::ConnectionRefused) {
             anyhow!(
-                "{url}: {error}; no broker runs there; --config FILE names the settings of another"
+                "{url}: {error}; no broker is running there; use --config FILE to check \
+                 another broker"
             )
         } else {
             error.context(url.clone())
         }
     })?;
     if status != 200 {
-        bail!("{url} answers {status}: {}", reasons::of_answer(&body));
+        bail!("{url} returned {status}: {}", reasons::of_answer(&body));
     }
     Ok(body)
 }
 
-/// Status and body that a server on this machine answers with.
+/// Sends a GET request to a local server and returns the status and body.
 fn get(listener: &str, path: &str) -> Result<(u16, String)> {
     let Address { host, port } = listener.parse().context("http.listener")?;
     let mut address = (host.as_str(), port)
@@ -102,7 +103,7 @@ fn get(listener: &str, path: &str) -> Result<(u16, String)> {
         .next()
         .context("no such host")?;
     if address.ip().is_unspecified() {
-        // It listens on every address.
+        // The broker listens on all addresses.
         address.set_ip(match address.ip() {
             IpAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),
             IpAddr::V6(_) => Ipv6Addr::LOCALHOST.into(),
@@ -115,7 +116,7 @@ fn get(listener: &str, path: &str) -> Result<(u16, String)> {
     answer(BufReader::new(stream.take(ANSWER_BYTES_MAX)))
 }
 
-/// Reads an HTTP answer to its end.
+/// Reads a complete HTTP response.
 fn answer(mut stream: impl BufRead) -> Result<(u16, String)> {
     let mut line = String::new();
     stream.read_line(&mut line)?;
@@ -123,7 +124,7 @@ fn answer(mut stream: impl BufRead) -> Result<(u16, String)> {
         let status = rest.split_whitespace().nth(1)?;
         status.parse().ok()
     });
-    let status = status.with_context(|| format!("not an HTTP answer: {line:?}"))?;
+    let status = status.with_context(|| format!("not an HTTP response: {line:?}"))?;
     while !line.trim_end().is_empty() {
         line.clear();
         stream.read_line(&mut line)?;

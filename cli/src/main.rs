@@ -1,4 +1,4 @@
-//! The `tidelog` binary: brokers, and the commands that work against them.
+//! The `tidelog` binary: the broker and its command-line tools.
 
 mod cert;
 mod config;
@@ -18,12 +18,13 @@ use tidelog_commands::{
     profile, queue, quota, token, topic, txn, unknown, user,
 };
 
-// Thousands of partitions mean millions of small allocations: jemalloc keeps them a third smaller.
+// Thousands of partitions mean millions of small allocations, which take a third less memory with
+// jemalloc.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// Read by jemalloc when it starts: unused memory goes back to the system within seconds, also in
-/// an idle broker.
+/// Read by jemalloc at startup: returns unused memory to the system within seconds, even in an idle
+/// broker.
 #[used]
 #[unsafe(export_name = "_rjem_malloc_conf")]
 static ALLOCATOR_OPTIONS: &[u8; 70] =
@@ -38,79 +39,77 @@ static ALLOCATOR_OPTIONS: &[u8; 70] =
                   tidelog consume greetings\n  tidelog group lag"
 )]
 struct Cli {
-    /// Whether to write in colour; `auto` does on a terminal that has colours unless NO_COLOR is
-    /// set
+    /// When to use colour; `auto` uses it on a colour terminal unless NO_COLOR is set
     #[arg(long, global = true, value_name = "WHEN", default_value = "auto", help_heading = help::SHARED)]
     color: ColorChoice,
     #[command(subcommand)]
     command: Command,
 }
 
-/// In the order of their help: what one does with records and groups, with clusters and brokers, who
-/// may do what, and this machine's own.
+/// Listed in help order: records and groups, clusters and brokers, security, and local tools.
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run a whole cluster on this machine, one process per broker
+    /// Run a local cluster, one process per broker
     Dev(dev::Dev),
     /// Create, list, describe, alter, move and delete topics
     Topic(topic::Topic),
-    /// Write lines as records
+    /// Write lines as records to a topic
     Produce(produce::Produce),
     /// Print the records of a topic
     Consume(consume::Consume),
-    /// Look at consumer groups, and set or delete their offsets
+    /// Inspect consumer groups, and reset or delete their offsets
     Group(group::Group),
-    /// Look at queues (share groups), take records out, and bring dead letters back
+    /// Inspect queues (share groups), take records and redrive dead letters
     Queue(queue::Queue),
-    /// Look at transactions
+    /// Inspect and abort transactions
     Txn(txn::Txn),
-    /// Measure how fast records are written and read
+    /// Benchmark producing and consuming
     Bench(bench::Bench),
-    /// Look at the cluster
+    /// Inspect, back up and restore the cluster
     Cluster(cluster::Cluster),
-    /// Look at brokers, and change their settings while they run
+    /// Inspect brokers and change their dynamic settings
     Broker(broker::Broker),
-    /// Give clusters names, and choose one
+    /// Manage connection profiles
     Profile(profile::Manage),
     /// List, add and remove users, and change their passwords
     User(user::User),
     /// Create, list, renew and expire delegation tokens
     Token(token::Token),
-    /// Say who may do what, and test it
+    /// Manage and test ACLs
     Acl(acl::Acl),
-    /// Limit how much users, clients and addresses may ask of a broker
+    /// Manage quotas for users, client ids and IP addresses
     Quota(quota::Quota),
     /// Run one broker
     Start(start::Start),
-    /// Ask the broker on this machine whether it is well
+    /// Check the health of the local broker
     Health(health::Health),
-    /// Look at settings
+    /// Show and validate broker settings
     #[command(
         subcommand,
         after_help = "Example:\n  tidelog config show --config broker.toml"
     )]
     Config(config::Config),
-    /// Make certificates for brokers and clients
+    /// Create TLS certificates for brokers and clients
     #[command(
         subcommand,
         after_help = "Examples:\n  tidelog cert authority\n  tidelog cert broker kafka-1.example"
     )]
     Cert(cert::Cert),
-    /// Look at the files of a broker that need not run, and verify them
+    /// Inspect and verify a broker's files offline
     Log(log::Log),
-    /// Print a script that completes commands in a shell
+    /// Print a shell completion script
     Completion(completion::Completion),
-    /// Print what may stand at the end of a command line; the scripts of `completion` ask it
+    /// Print completion candidates for a command line; used by the `completion` scripts
     #[command(hide = true)]
     CompleteWords(completion::Complete),
-    /// Write manual pages
+    /// Generate man pages
     Man(completion::Man),
     /// Print the version, as --version does
     #[command(hide = true, after_help = "Example:\n  tidelog version")]
     Version,
 }
 
-/// All commands, as their help, manual pages and completion show them.
+/// The full command tree, as shown by help, man pages and completion.
 fn command() -> clap::Command {
     help::arrange(Cli::command())
 }

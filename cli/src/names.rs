@@ -1,19 +1,20 @@
-//! How a static binary finds the addresses of hosts.
+//! Host name resolution in a statically linked binary.
 
 use std::ffi::{c_char, c_int};
 
 unsafe extern "C" {
-    /// Of `<nss.h>`: takes the place of a line of `/etc/nsswitch.conf`.
+    /// From `<nss.h>`: overrides a line of `/etc/nsswitch.conf`.
     fn __nss_configure_lookup(database: *const c_char, services: *const c_char) -> c_int;
 }
 
-/// Looks hosts up in `/etc/hosts`, then asks the servers of `/etc/resolv.conf`: the code for both
-/// is in the binary.
+/// Resolves hosts through `/etc/hosts` and then the DNS servers in `/etc/resolv.conf`, both of
+/// which are built into the binary.
 ///
-/// For whatever else `/etc/nsswitch.conf` names (`resolve`, `myhostname`, `mdns4_minimal`) glibc
-/// would load libraries of the machine into this process. They belong to another glibc, and end it.
+/// For any other service in `/etc/nsswitch.conf` (`resolve`, `myhostname`, `mdns4_minimal`), glibc
+/// would load the machine's shared libraries. They belong to a different glibc and crash the
+/// process.
 pub fn look_up_hosts_without_libraries() {
-    // SAFETY: both are C strings that live as long as the program, and nothing looks names up yet.
-    // It can only fail for lack of memory; then the machine's line holds.
+    // SAFETY: both arguments are static C strings, and no lookup is running yet. The call can only
+    // fail for lack of memory, in which case the machine's configuration applies.
     unsafe { __nss_configure_lookup(c"hosts".as_ptr(), c"files dns".as_ptr()) };
 }

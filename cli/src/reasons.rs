@@ -1,18 +1,18 @@
-//! What a person is told who waits for a broker.
+//! Notices printed while waiting for a broker.
 
 use std::time::Duration;
 
-/// Who waits for less is told nothing.
+/// Shorter waits print nothing.
 const SILENCE: Duration = Duration::from_secs(3);
 
-/// Why a broker is not well yet; each reason is told once in a row.
+/// Reports why a broker is not healthy yet, without repeating the previous reason.
 #[derive(Debug, Default)]
 pub struct Reasons {
     told: String,
 }
 
 impl Reasons {
-    /// Says on standard error why it is still waited for.
+    /// Prints the reason for waiting to standard error, if it is new.
     pub fn tell(&mut self, waited: Duration, reason: &str) {
         if self.is_news(waited, reason) {
             eprintln!("still waiting: {reason}");
@@ -28,8 +28,8 @@ impl Reasons {
     }
 }
 
-/// The lines of an answer of `/readyz` as one, without the first, which only says that there are
-/// some.
+/// Joins the lines of a `/readyz` response, omitting the first, which only states that the broker
+/// is not ready.
 pub fn of_answer(body: &str) -> String {
     let lines: Vec<&str> = body.lines().collect();
     match &lines[..] {

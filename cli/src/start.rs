@@ -1,4 +1,4 @@
-//! `tidelog start`: one broker in this process.
+//! `tidelog start`: runs one broker in this process.
 
 mod log_fields;
 mod remedy;
@@ -15,13 +15,13 @@ use tidelog_commands::color;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
 
-/// Where settings come from.
+/// The sources of broker settings.
 #[derive(Debug, Args)]
 pub struct Settings {
-    /// File of settings: TOML, or Apache Kafka's server.properties
+    /// Configuration file: TOML, or Apache Kafka's server.properties
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// A setting that overrides the file and the environment; may be given several times
+    /// Setting that overrides the file and the environment. Can be repeated
     #[arg(long = "set", value_name = "NAME=VALUE")]
     set: Vec<String>,
 }
@@ -41,10 +41,10 @@ impl Settings {
 pub struct Start {
     #[command(flatten)]
     settings: Settings,
-    /// Stop when the process that started this one ends
+    /// Stop when the parent process exits
     #[arg(long, hide = true)]
     stop_with_parent: bool,
-    /// Stop when standard input ends, and remove this folder then
+    /// Stop when standard input closes, then remove this directory
     #[arg(long, hide = true, value_name = "DIR")]
     temporary: Option<PathBuf>,
 }
@@ -67,7 +67,7 @@ impl Start {
 }
 
 async fn serve(config: BrokerConfig, temporary: Option<PathBuf>) -> Result<()> {
-    // Before the start: a signal that comes during it stops the broker right after it.
+    // Install the handlers first, so that a signal during startup stops the broker right after it.
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut lifeline = temporary.map(Lifeline::hold).transpose()?;
@@ -110,17 +110,17 @@ async fn serve(config: BrokerConfig, temporary: Option<PathBuf>) -> Result<()> {
     }
 }
 
-/// What of a file of Kafka's does not count, once.
+/// Logs once which settings of a Kafka properties file are ignored.
 fn tell_of_kafkas(lines: &[kafka::Line]) {
     if let Some(names) = kafka::left_out(lines) {
-        tracing::info!("settings of Apache Kafka's without a counterpart, left out: {names}");
+        tracing::info!("ignoring Apache Kafka settings that have no equivalent: {names}");
     }
     if let Some(slips) = kafka::slips(lines) {
-        tracing::warn!("in the file of settings, {slips}");
+        tracing::warn!("in the configuration file, {slips}");
     }
 }
 
-/// `TIDELOG_LOG` takes tracing's filters, such as `debug` or `tidelog_broker=debug`.
+/// `TIDELOG_LOG` accepts `tracing` filters, such as `debug` or `tidelog_broker=debug`.
 fn start_logging() {
     let given = std::env::var("TIDELOG_LOG").ok();
     let given = given.filter(|filter| EnvFilter::try_new(filter).is_ok());
@@ -146,19 +146,20 @@ fn start_logging() {
 fn stop_with_parent() -> Result<()> {
     use rustix::process::{Signal, getppid, set_parent_process_death_signal};
     let parent = getppid();
-    set_parent_process_death_signal(Some(Signal::TERM)).context("tie to the parent process")?;
+    set_parent_process_death_signal(Some(Signal::TERM)).context("set the parent-death signal")?;
     if getppid() != parent {
-        bail!("the process that started this broker has ended");
+        bail!("the parent process of this broker has exited");
     }
     Ok(())
 }
 
-/// Every segment and connection takes a descriptor; the usual soft limit of 1,024 is soon reached.
+/// Every segment and connection uses a file descriptor, so the usual soft limit of 1,024 is soon
+/// reached.
 fn raise_file_limit() {
     use rustix::process::{Resource, getrlimit, setrlimit};
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
     if let Err(error) = setrlimit(Resource::Nofile, limit) {
-        tracing::warn!("cannot raise the limit of open files: {error}");
+        tracing::warn!("cannot raise the open file limit: {error}");
     }
 }

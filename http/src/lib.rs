@@ -1,7 +1,7 @@
-//! What Tidelog shows and takes by HTTP beside health and metrics.
+//! Tidelog's HTTP interface, apart from health checks and metrics.
 //!
-//! [`console`] has the pages for people. They stand on `tidelog-client` alone, in the name of
-//! whoever looks at them, and on a [`House`]: the broker that shows them.
+//! [`console`] is the web console. It depends only on `tidelog-client`, which it uses on behalf of
+//! the logged-in user, and on a [`House`], the broker that serves it.
 
 mod console;
 pub mod figures;
@@ -12,7 +12,7 @@ pub use house::{CLUSTER, Caller, House, Listed, Person};
 use axum::Router;
 use std::sync::Arc;
 
-/// All of them, for the port of a broker.
+/// All routes, to be served on a broker's HTTP port.
 pub fn routes(house: Arc<dyn House>) -> Router {
     console::routes(house)
 }

@@ -1,5 +1,5 @@
-//! `tidelog dev --secure`: brokers that take nothing but TLS with a login, an administrator, an
-//! ordinary user, and files with which clients of all kinds get in.
+//! `tidelog dev --secure`: brokers that require TLS and SASL, with an administrator, a regular user
+//! and configuration files for common clients.
 
 mod client_files;
 
@@ -15,50 +15,52 @@ use tidelog_client::{
 };
 use uuid::Uuid;
 
-/// They are also the names of the clients' files.
+/// The user names, which are also the base names of the client files.
 const ADMIN: &str = "admin";
 const USER: &str = "user";
 
 const KEYSTORE: &str = "broker.pem";
-/// The first user is made when the cluster is, which may be a moment after it is ready.
+/// The bootstrap user is created with the cluster, which may be shortly after the brokers report
+/// ready.
 const LOGIN_LIMIT: Duration = Duration::from_secs(20);
 const LOGIN_PAUSE: Duration = Duration::from_millis(50);
 
-/// What a secure cluster has beside its brokers' folders.
+/// The files of a secure cluster other than the brokers' directories.
 pub struct Secure {
-    /// The authority and what it has signed.
+    /// The directory of the CA and the certificates that it signed.
     certificates: PathBuf,
-    /// What clients need.
+    /// The directory of the client configuration files.
     clients: PathBuf,
     admin_password: String,
 }
 
 impl Secure {
-    /// Whether the folder has been used with `--secure`.
+    /// Whether the data directory has been used with `--secure`.
     pub fn is_in(data: &Path) -> bool {
         certificates(data).join(CERTIFICATE).exists()
     }
 
-    /// Checks that the administrator of a cluster that is there can still get in.
+    /// Checks that the administrator password of an existing cluster is still available.
     ///
     /// # Errors
-    /// When nobody knows the password any more: a new one would be in the files only.
+    /// Fails if the password file is missing, because the cluster would not know a newly generated
+    /// password.
     pub fn check_admin(data: &Path) -> Result<()> {
         let file = client_files::password(&clients(data), ADMIN);
         if !file.exists() {
             bail!(
-                "{} is gone, the password of the cluster's administrator: bring it back, or use \
-                 another --data folder",
+                "{}, the administrator's password file, is missing: restore it, or use another \
+                 --data directory",
                 file.display()
             );
         }
         Ok(())
     }
 
-    /// The one whose data is there, or a new one, of which nothing is written yet.
+    /// Loads the existing setup in `data`, or prepares a new one without writing anything.
     ///
     /// # Errors
-    /// When the administrator's password cannot be read.
+    /// Fails if the administrator's password cannot be read.
     pub fn of(data: &Path) -> Result<Secure> {
         let clients = clients(data);
         let file = client_files::password(&clients, ADMIN);
@@ -77,7 +79,7 @@ impl Secure {
         })
     }
 
-    /// What every broker is told.
+    /// The security settings of every broker.
     pub fn settings(&self) -> Vec<(&'static str, String)> {
         let certificate = |name| self.certificates.join(name).display().to_string();
         let pem = || "PEM".to_owned();
@@ -96,10 +98,10 @@ impl Secure {
         ]
     }
 
-    /// Makes the files that brokers need, and those of the administrator; what is there stays.
+    /// Creates the brokers' and the administrator's files, keeping existing ones.
     ///
     /// # Errors
-    /// When one cannot be written.
+    /// Fails if a file cannot be written.
     pub fn make(&self, bootstrap: &str) -> Result<()> {
         let folder = &self.certificates;
         if !folder.join(CERTIFICATE).exists() {
@@ -114,10 +116,10 @@ impl Secure {
         self.access(bootstrap).write(ADMIN, &self.admin_password)
     }
 
-    /// Makes the ordinary user, at the first start, and writes its files.
+    /// Creates the regular user on the first start, and writes its client files.
     ///
     /// # Errors
-    /// When the administrator cannot get in, or a file cannot be written.
+    /// Fails if the administrator cannot authenticate or a file cannot be written.
     pub async fn make_user(&self, bootstrap: &str) -> Result<()> {
         let access = self.access(bootstrap);
         let file = client_files::password(&self.clients, USER);
@@ -136,12 +138,12 @@ impl Secure {
             match Admin::new(client.clone()).await {
                 Ok(admin) => break admin,
                 Err(error) if Instant::now() > deadline => {
-                    return Err(error).context("log in as the administrator");
+                    return Err(error).context("authenticate as the administrator");
                 }
                 Err(_) => tokio::time::sleep(LOGIN_PAUSE).await,
             }
         };
-        // The files come last: where they are, the rest is done.
+        // Write the files last, so that their presence means that setup is complete.
         admin.create_rules(&rules()).await?;
         let password = new_password();
         let credential = ScramCredential::new(ScramHash::Sha512);
@@ -157,7 +159,7 @@ impl Secure {
         }
     }
 
-    /// How to get into the console.
+    /// The banner line that explains how to log in to the console.
     pub fn login(&self) -> String {
         let file = client_files::password(&self.clients, ADMIN);
         format!(
@@ -166,7 +168,7 @@ impl Secure {
         )
     }
 
-    /// What somebody may try at once, and with which files.
+    /// The banner text with the client files and example commands.
     pub fn greeting(&self) -> String {
         let clients = self.clients.display();
         format!(
@@ -196,7 +198,7 @@ fn new_password() -> String {
     Uuid::new_v4().simple().to_string()
 }
 
-/// What the ordinary user may do.
+/// The ACLs of the regular user.
 fn rules() -> [Rule; 3] {
     let kinds = [
         ResourceKind::Topic,
@@ -209,7 +211,7 @@ fn rules() -> [Rule; 3] {
     })
 }
 
-/// For a shell.
+/// Quotes a path for the shell if necessary.
 fn quoted(path: &Path) -> String {
     let text = path.display().to_string();
     let is_plain = |c: char| c.is_alphanumeric() || "/._-+,@%".contains(c);

@@ -1,4 +1,4 @@
-//! What the brokers of a cluster on this machine run with.
+//! The settings of the brokers of a local cluster.
 
 use super::member::Member;
 use super::ports::Ports;
@@ -6,32 +6,34 @@ use super::secure::Secure;
 use anyhow::{Result, bail};
 use tidelog_broker::config::{BrokerConfig, cluster};
 
-/// Files of a temporary cluster's journal: a new one is written once from end to end, which is work
-/// for nothing where a test writes little.
+/// The journal file size of a temporary cluster. A new file is written in full when it is created,
+/// which is wasted work if a test writes little.
 const TEMPORARY_JOURNAL_BYTES: u32 = 8 << 20;
 
-/// What a cluster is for.
+/// The kind of local cluster.
 #[derive(Clone, Copy)]
 pub enum Kind<'a> {
-    /// Whoever reaches it may do everything.
+    /// No authentication or authorization.
     Open,
     Temporary,
     Secure(&'a Secure),
 }
 
-/// What is known before the brokers start.
+/// The configuration computed before the brokers start.
 #[derive(Debug)]
 pub struct Prepared {
-    /// The settings of each member.
+    /// The configuration file of each member.
     pub files: Vec<String>,
-    /// Where browsers find the first one, unless it is told to show them nothing.
+    /// The console URL of the first broker, unless its console is disabled.
     pub console: Option<String>,
 }
 
-/// The file of each member; `given` are the user's `NAME=VALUE` for all of them.
+/// Builds each member's configuration file. `overrides` are the user's `NAME=VALUE` settings for
+/// all members.
 ///
 /// # Errors
-/// When no broker would start with them. It is said here, where it can be said whose word is wrong.
+/// Fails if the settings are invalid. Checking here lets the error name the offending `--set`
+/// option.
 pub fn prepare(members: &[Member], given: &[String], kind: Kind<'_>) -> Result<Prepared> {
     let (mut files, mut checked) = (Vec::new(), Vec::new());
     for member in members {
@@ -76,7 +78,7 @@ fn own(member: &Member, members: &[Member], kind: Kind<'_>) -> Vec<(&'static str
             "default.replication.factor",
             members.len().min(3).to_string(),
         ),
-        // As in the configuration Kafka comes with: whoever tries a group need not wait for more
+        // As in Kafka's sample configuration, so that trying out a group does not wait for more
         // members.
         ("group.initial.rebalance.delay.ms", "0".to_owned()),
     ];

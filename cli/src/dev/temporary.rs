@@ -1,7 +1,7 @@
-//! What `tidelog dev --temporary` leaves behind: nothing, however it ends.
+//! Ensures that `tidelog dev --temporary` leaves nothing behind, however it exits.
 //!
-//! The command removes its folder when it stops. When it is killed, its brokers do: each holds one
-//! end of a pipe, its standard input, whose other end closes with the command.
+//! The command removes its directory when it stops. If it is killed, its brokers do: each has a
+//! pipe as standard input whose other end closes when the command dies.
 
 use anyhow::{Context, Result};
 use rustix::process::getppid;
@@ -17,14 +17,14 @@ use tokio::signal::unix::{SignalKind, signal};
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A new folder that is removed with this value.
+/// A new directory that is removed on drop.
 pub struct Folder(PathBuf);
 
 impl Folder {
-    /// Makes one where the system keeps such things (`TMPDIR`).
+    /// Creates a directory under the system's temporary directory (`TMPDIR`).
     ///
     /// # Errors
-    /// When nothing can be made there.
+    /// Fails if the directory cannot be created.
     pub fn make() -> Result<Folder> {
         let parent = std::path::absolute(std::env::temp_dir())?;
         let mut number = 0;
@@ -32,11 +32,11 @@ impl Folder {
             let path = parent.join(format!("tidelog-dev-{}-{number}", std::process::id()));
             match DirBuilder::new().mode(0o700).create(&path) {
                 Ok(()) => return Ok(Folder(path)),
-                // Of a process of that number on a machine that has ended since.
+                // Left over from an earlier process with the same id.
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => number += 1,
                 Err(error) => {
                     let shown = path.display();
-                    return Err(error).with_context(|| format!("make the folder {shown}"));
+                    return Err(error).with_context(|| format!("create directory {shown}"));
                 }
             }
         }
@@ -55,8 +55,7 @@ impl Drop for Folder {
     }
 }
 
-/// Waits until nobody is left who could stop this command: the process that started it has ended,
-/// or its terminal is closed.
+/// Waits until this command is orphaned: its parent process has exited or its terminal has closed.
 pub async fn abandoned() {
     let hangup = async {
         match signal(SignalKind::hangup()) {
@@ -64,8 +63,8 @@ pub async fn abandoned() {
             Err(_) => std::future::pending().await,
         }
     };
-    // Not by the signal that the system can send at a parent's death: it comes when the thread ends
-    // that started this process, and test runners start such processes in threads that do not last.
+    // Poll instead of using the parent-death signal, which fires when the spawning thread exits.
+    // Test runners spawn processes from short-lived threads.
     let parent = getppid();
     let orphaned = async {
         while getppid() == parent {
@@ -78,39 +77,39 @@ pub async fn abandoned() {
     }
 }
 
-/// In a broker: the end of the pipe that closes with the command.
+/// A broker's end of the pipe that closes when `tidelog dev` exits.
 pub struct Lifeline {
     input: pipe::Receiver,
     folder: PathBuf,
 }
 
 impl Lifeline {
-    /// `folder` is this broker's, in that of the cluster.
+    /// `dir` is this broker's directory, inside the cluster's.
     ///
     /// # Errors
-    /// When standard input is no pipe.
+    /// Fails if standard input is not a pipe.
     pub fn hold(folder: PathBuf) -> Result<Lifeline> {
         let input = std::io::stdin().as_fd().try_clone_to_owned()?;
         let input = pipe::Receiver::from_owned_fd(input).context("standard input")?;
         Ok(Lifeline { input, folder })
     }
 
-    /// Waits until the command has ended.
+    /// Waits until `tidelog dev` has exited.
     pub async fn cut(&mut self) {
         let mut byte = [0];
-        // Nobody writes. An error is an end as well.
+        // Nothing is ever written. An error counts as end of file.
         while matches!(self.input.read(&mut byte).await, Ok(1..)) {}
     }
 
-    /// Removes the broker's folder, and the cluster's when it was the last in it.
+    /// Removes the broker's directory, and the cluster's if it is then empty.
     ///
     /// # Errors
-    /// When something of it stays.
+    /// Fails if the broker's directory cannot be removed completely.
     pub fn remove_folder(&self) -> Result<()> {
         let shown = self.folder.display();
         fs::remove_dir_all(&self.folder).with_context(|| format!("remove {shown}"))?;
         if let Some(cluster) = self.folder.parent() {
-            // Other brokers may have theirs in it still.
+            // This fails while other brokers' directories remain.
             let _ = fs::remove_dir(cluster);
         }
         Ok(())

@@ -1,5 +1,4 @@
-//! `tidelog log dump`: the batches and records of segments, the entries of indexes, aborted
-//! transactions.
+//! `tidelog log dump`: prints segment batches and records, index entries and aborted transactions.
 
 use super::partition_folders;
 use anyhow::{Context, Result, bail};
@@ -16,22 +15,22 @@ use tidelog_storage::log::inspect::{
     offset_index, segments, time_index,
 };
 
-/// Bytes of a key or value that are shown to people.
+/// The number of bytes of a key or value shown in text output.
 const SHOWN_BYTES: usize = 200;
 
 #[derive(Debug, Args)]
 pub struct Dump {
-    /// Segments (.log), indexes (.index, .timeindex), aborted transactions (.txnindex) or folders
-    /// of partitions
+    /// Segments (.log), indexes (.index, .timeindex), aborted transactions (.txnindex) or partition
+    /// directories
     #[arg(required = true)]
     pub paths: Vec<PathBuf>,
-    /// Also the records of each batch
+    /// Also print the records of each batch
     #[arg(long)]
     records: bool,
     /// Only batches that end at or after this offset
     #[arg(long, value_name = "OFFSET")]
     from: Option<i64>,
-    /// Stop after so many batches or entries
+    /// Stop after this many batches or entries
     #[arg(long, value_name = "N")]
     limit: Option<u64>,
 }
@@ -81,7 +80,8 @@ impl Dump {
                 Ok(())
             }
             _ => bail!(
-                "{} is no .log, .index, .timeindex or .txnindex file; `tidelog log journal` reads the journal",
+                "{} is not a .log, .index, .timeindex or .txnindex file; use `tidelog log \
+                 journal` for the journal",
                 file.display()
             ),
         }
@@ -115,7 +115,7 @@ impl Dump {
     }
 }
 
-/// The file itself, or the segments of a folder.
+/// The file itself, or the segments in a directory.
 fn files(path: &Path) -> Result<Vec<PathBuf>> {
     if !path.is_dir() {
         std::fs::metadata(path).with_context(|| format!("read {}", path.display()))?;
@@ -197,7 +197,7 @@ fn batch_text(batch: &SegmentBatch) -> String {
     text
 }
 
-/// What a control batch says.
+/// The marker type of a control batch.
 fn marker(batch: &SegmentBatch) -> Option<&'static str> {
     if !batch.header.is_control() {
         return None;
@@ -244,7 +244,7 @@ fn aborted_json(entry: &AbortedTransaction) -> Value {
     })
 }
 
-/// For people: not all of what is long.
+/// Formats bytes for text output, truncating long values.
 fn shown(bytes: Option<&[u8]>) -> String {
     match bytes {
         None => "null".to_owned(),

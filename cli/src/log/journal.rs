@@ -1,4 +1,4 @@
-//! `tidelog log journal`: what the journal holds.
+//! `tidelog log journal`: prints the contents of the journal.
 
 use anyhow::{Result, bail};
 use clap::Args;
@@ -11,17 +11,17 @@ use tidelog_storage::journal::inspect::{JournalBatch, JournalFile, files, read_f
 
 #[derive(Debug, Args)]
 pub struct Journal {
-    /// The broker's data.dir, its journal folder, or one journal file
+    /// The broker's data.dir, its journal directory, or one journal file
     pub path: PathBuf,
-    /// Also the records of each batch
+    /// Also print the records of each batch
     #[arg(long)]
     records: bool,
-    /// Only what concerns this Raft group; 0 is the metadata group
+    /// Only records of this Raft group; 0 is the metadata group
     #[arg(long, value_name = "ID")]
     group: Option<u64>,
 }
 
-/// The journal's folder, of a data folder or itself.
+/// The journal directory inside a data directory, or `path` itself.
 pub fn folder(path: &Path) -> PathBuf {
     let inside = path.join("journal");
     if inside.is_dir() {
@@ -40,7 +40,7 @@ impl Journal {
         };
         if paths.is_empty() {
             bail!(
-                "{} has no *.journal files; name a broker's data.dir or its folder journal",
+                "{} has no *.journal files; specify a broker's data.dir or its journal directory",
                 self.path.display()
             );
         }

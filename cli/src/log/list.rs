@@ -1,4 +1,4 @@
-//! `tidelog log list`: what lies in a data folder.
+//! `tidelog log list`: the partitions in a data directory.
 
 use super::{name, partition_folders};
 use anyhow::Result;
@@ -44,10 +44,10 @@ pub fn run(folder: &Path, json: bool) -> Result<()> {
     Ok(())
 }
 
-/// The broker may be running: what it has removed meanwhile is not listed, and does not end the
-/// list.
+/// Scans with retries, because a running broker may delete files. A partition that it deleted is
+/// skipped without failing the listing.
 fn look_while_it_changes(folder: &Path) -> Result<Option<Listed>> {
-    /// Looks at a folder whose files go one after another.
+    /// Attempts at scanning a directory whose files are being deleted one by one.
     const LOOKS_MAX: usize = 5;
     for _ in 1..LOOKS_MAX {
         match look(folder) {
@@ -59,7 +59,7 @@ fn look_while_it_changes(folder: &Path) -> Result<Option<Listed>> {
     look(folder).map(Some)
 }
 
-/// Reads the last segment for the end of the log; of the others their names and sizes do.
+/// Reads the last segment to find the log end offset; for the others, names and sizes suffice.
 fn look(folder: &Path) -> Result<Listed> {
     let segments = segments(folder)?;
     let start = segments.first().map_or(0, |(base, _)| *base);
@@ -93,7 +93,7 @@ mod tests {
 
     #[test]
     fn a_folder_that_is_gone_is_not_listed_and_one_that_cannot_be_read_is_told_of() {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("temporary directory");
         let gone = look_while_it_changes(&dir.path().join("gone-0"));
         assert!(gone.expect("no error").is_none());
         let file = dir.path().join("file-0");

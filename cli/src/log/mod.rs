@@ -1,8 +1,8 @@
-//! `tidelog log`: the files of a broker, read without the broker.
+//! `tidelog log`: inspects a broker's files offline.
 //!
-//! `list` sums up partitions, `dump` prints a segment or an index, `journal` the journal, `verify`
-//! reads everything and reports what is damaged and what becomes of it. All of them only read, and
-//! may run beside a broker; what it is writing meanwhile may then look unfinished.
+//! `list` summarizes partitions, `dump` prints a segment or an index, `journal` prints the journal,
+//! and `verify` reads everything and reports corruption with its remedy. All are read-only and may
+//! run alongside a broker, although data that it is writing may then appear incomplete.
 
 mod dump;
 mod journal;
@@ -21,7 +21,7 @@ use tidelog_commands::output::{Output, is_closed_pipe};
                   tidelog log dump tidelog-data/1/partitions/orders-0 --records\n  \
                   tidelog log verify tidelog-data/1")]
 pub struct Log {
-    /// How to print
+    /// Output format
     #[arg(long, global = true, value_enum, default_value = "text")]
     output: Output,
     #[command(subcommand)]
@@ -30,14 +30,13 @@ pub struct Log {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Show the partitions of a data folder with their segments, offsets and bytes
+    /// List the partitions in a data directory with their segments, offsets and sizes
     #[command(after_help = "Example:\n  tidelog log list tidelog-data/1")]
     List {
-        /// The broker's data.dir, or the folder of one partition
+        /// The broker's data.dir, or the directory of one partition
         folder: PathBuf,
     },
-    /// Print the batches of segments, the entries of their indexes, or the aborted transactions in
-    /// them
+    /// Print the batches of segments, their index entries or their aborted transactions
     #[command(
         after_help = "Examples:\n  tidelog log dump tidelog-data/1/partitions/orders-0\n  \
                       tidelog log dump 00000000000000000000.log --records --output json\n  \
@@ -48,11 +47,11 @@ enum Command {
     #[command(after_help = "Examples:\n  tidelog log journal tidelog-data/1\n  \
                       tidelog log journal tidelog-data/1 --records --group 0")]
     Journal(journal::Journal),
-    /// Check every checksum, offset and index entry; report what is damaged and what to do
+    /// Verify every checksum, offset and index entry, and report corruption with its remedy
     #[command(after_help = "Examples:\n  tidelog log verify tidelog-data/1\n  \
                       tidelog log verify tidelog-data/1/partitions/orders-0 --output json")]
     Verify {
-        /// The broker's data.dir, the folder of one partition, or one segment
+        /// The broker's data.dir, the directory of one partition, or one segment
         path: PathBuf,
     },
 }
@@ -78,7 +77,7 @@ impl Log {
 }
 
 impl Command {
-    /// What is to be read.
+    /// The paths that the command reads.
     fn paths(&self) -> &[PathBuf] {
         match self {
             Command::List { folder: path } | Command::Verify { path } => slice::from_ref(path),
@@ -89,14 +88,14 @@ impl Command {
 }
 
 /// # Errors
-/// When nothing is there, with where a broker's files are.
+/// Fails if the path does not exist, with a hint on where brokers keep their files.
 fn exists(path: &Path) -> Result<()> {
     if let Err(error) = std::fs::metadata(path) {
         let shown = path.display();
         if error.kind() == ErrorKind::NotFound {
             bail!(
-                "{shown}: no such file or folder; a broker keeps its files in its data.dir, those \
-                 of `tidelog dev` in tidelog-data/1 and so on"
+                "{shown}: no such file or directory; a broker keeps its files in its data.dir, \
+                 which is tidelog-data/1 and so on for `tidelog dev`"
             );
         }
         return Err(error).with_context(|| format!("read {shown}"));
@@ -104,21 +103,23 @@ fn exists(path: &Path) -> Result<()> {
     Ok(())
 }
 
-/// What to name instead of a folder or file that is nothing of a partition.
+/// The error for a path that holds no partition, with a hint on what to pass instead.
 fn not_of_a_partition(path: &Path) -> Error {
     let shown = path.display();
     let first = path.join("1");
     if first.join("partitions").is_dir() {
         let first = first.display();
-        return anyhow!("{shown} has a folder for each broker; name one of them, such as {first}");
+        return anyhow!(
+            "{shown} has a directory for each broker; specify one of them, such as {first}"
+        );
     }
     anyhow!(
-        "{shown} has neither a folder partitions nor segments; name a broker's data.dir or the \
-         folder of a partition"
+        "{shown} has neither a partitions directory nor segments; specify a broker's data.dir \
+         or the directory of a partition"
     )
 }
 
-/// The partition folders of a data folder, or the folder itself when it is one.
+/// The partition directories in a data directory, or `dir` itself if it is one.
 fn partition_folders(folder: &Path) -> Result<Vec<PathBuf>> {
     let all = folder.join("partitions");
     if !all.is_dir() {
@@ -139,7 +140,7 @@ fn partition_folders(folder: &Path) -> Result<Vec<PathBuf>> {
     Ok(folders)
 }
 
-/// `orders-10` as `("orders", 10)`, so that it comes after `orders-9`.
+/// Splits `orders-10` into `("orders", 10)`, so that it sorts after `orders-9`.
 fn topic_and_partition(folder: &Path) -> (String, i32) {
     let name = name(folder);
     let split = name
@@ -148,7 +149,7 @@ fn topic_and_partition(folder: &Path) -> (String, i32) {
     split.unwrap_or((name, -1))
 }
 
-/// The last part of a path.
+/// The last component of a path.
 fn name(path: &Path) -> String {
     path.file_name()
         .map_or_else(String::new, |name| name.to_string_lossy().into_owned())
@@ -160,16 +161,16 @@ mod tests {
 
     #[test]
     fn who_names_the_wrong_place_is_told_the_right_one() {
-        let dir = tempfile::tempdir().expect("a folder");
-        let missing = exists(&dir.path().join("nosuch")).expect_err("it is not there");
+        let dir = tempfile::tempdir().expect("temporary directory");
+        let missing = exists(&dir.path().join("nosuch")).expect_err("the path does not exist");
         assert!(missing.to_string().contains("data.dir"), "{missing}");
         let said = || {
             partition_folders(dir.path())
                 .expect_err("empty")
                 .to_string()
         };
-        assert!(said().contains("name a broker's data.dir"), "{}", said());
-        std::fs::create_dir_all(dir.path().join("1/partitions")).expect("made");
+        assert!(said().contains("specify a broker's data.dir"), "{}", said());
+        std::fs::create_dir_all(dir.path().join("1/partitions")).expect("create the directory");
         assert!(
             said().contains("such as") && said().ends_with("/1"),
             "{}",

@@ -1,5 +1,5 @@
-//! `tidelog log verify`: reads all there is, and reports what is damaged, what the broker will do
-//! about it by itself, and what a person has to do.
+//! `tidelog log verify`: reads all files and reports corruption, what the broker will repair by
+//! itself, and what the operator must do.
 
 use super::journal::folder as journal_folder;
 use super::{name, partition_folders};
@@ -17,23 +17,23 @@ use tidelog_storage::log::inspect::{
     segments, time_index,
 };
 
-const COPIED: &str = "start the broker: whoever reads there gets an error that can be retried while the \
-     records are copied from another replica. Without another replica they are lost";
-const CUT: &str = "nothing to do: it was being written; a start goes back to the last checkpoint and applies the \
-     journal again";
-const INDEX: &str = "stop the broker and remove this file; a start builds it anew from the segment";
-const ABORTED: &str =
-    "start the broker: it builds this file anew from the segments; do not remove it";
-const MISSING: &str = "these records are gone from this replica; keep the other replicas running, and restore the \
-     whole folder from a copy or see docs/operations.md";
-const NOTES: &str = "the broker does not open this partition and serves the others; keep the other replicas running \
-     and see docs/operations.md";
-const JOURNAL: &str = "start the broker: it sets the journal aside and rebuilds all its replicas from the others, \
-     which must be up. A cluster of one broker does not start; see docs/operations.md";
+const COPIED: &str = "start the broker: reads at this position get a retriable error while the records are \
+     copied from another replica. Without another replica they are lost";
+const CUT: &str = "nothing to do: this was an incomplete write; on startup the broker returns to the last \
+     checkpoint and replays the journal";
+const INDEX: &str =
+    "stop the broker and delete this file; it is rebuilt from the segment on startup";
+const ABORTED: &str = "start the broker: it rebuilds this file from the segments; do not delete it";
+const MISSING: &str = "these records are lost on this replica; keep the other replicas running, and restore the \
+     whole directory from a backup or see docs/operations.md";
+const NOTES: &str = "the broker will not open this partition but serves the others; keep the other replicas \
+     running and see docs/operations.md";
+const JOURNAL: &str = "start the broker: it moves the journal aside and rebuilds all its replicas from the other \
+     brokers, which must be up. A single-broker cluster will not start; see docs/operations.md";
 
-/// What was found at one place.
+/// A problem found at one location.
 struct Finding {
-    /// False: as a crash leaves it, nothing is lost.
+    /// `false` for an incomplete write left by a crash, which loses nothing.
     damage: bool,
     place: String,
     what: String,
@@ -50,11 +50,11 @@ struct Report {
     journal_files: usize,
     groups: usize,
     findings: Vec<Finding>,
-    /// A broker runs on the folder.
+    /// Whether a broker is running on the directory.
     in_use: bool,
-    /// See [`JournalState::referred`], by the whole path.
+    /// See [`JournalState::referred`]; keyed by full path.
     written_anew: HashMap<PathBuf, u64>,
-    /// A person is told how far it is.
+    /// The progress line on the terminal.
     progress: ProgressLine,
 }
 
@@ -67,7 +67,7 @@ pub fn run(path: &Path, json: bool) -> Result<()> {
         report.in_use = is_in_use(path);
         if report.in_use {
             eprintln!(
-                "a broker runs on {}; what it is writing may look unfinished",
+                "a broker is running on {}; data that it is writing may appear incomplete",
                 path.display()
             );
         }
@@ -85,8 +85,8 @@ pub fn run(path: &Path, json: bool) -> Result<()> {
         }
     } else if path.extension().is_none_or(|end| end != "log") {
         bail!(
-            "{} is no segment (.log); `tidelog log dump` reads indexes, `tidelog log journal` the \
-             journal",
+            "{} is not a segment (.log); use `tidelog log dump` for indexes and `tidelog log \
+             journal` for the journal",
             path.display()
         );
     } else {
@@ -96,7 +96,7 @@ pub fn run(path: &Path, json: bool) -> Result<()> {
     report.print(json)?;
     match report.damages() {
         0 => Ok(()),
-        count => bail!("{count} of the places above are damaged"),
+        count => bail!("corruption found in {count} of the locations above"),
     }
 }
 
@@ -139,8 +139,8 @@ impl Report {
         Ok(())
     }
 
-    /// `end` is where the next segment begins, if there is one; `next` the offset the segment has
-    /// to begin with, then the one that has to follow it.
+    /// Verifies one segment. `end` is the base offset of the next segment, if any. `next` holds the
+    /// expected first offset on entry, and the offset that must follow on return.
     fn segment(
         &mut self,
         path: &Path,
@@ -152,7 +152,7 @@ impl Report {
         let written_anew = self.written_anew.get(path).copied().unwrap_or(u64::MAX);
         let mut reader = match SegmentReader::open(path) {
             Ok(reader) => reader,
-            // Retention or compaction took it meanwhile.
+            // Retention or compaction deleted the segment in the meantime.
             Err(_) if !path.exists() && path.parent().is_some_and(Path::exists) => return Ok(()),
             Err(error) => return Err(error.into()),
         };
@@ -172,8 +172,8 @@ impl Report {
         let mut index = IndexCheck::new(path, self);
         let mut hole = next.is_some_and(|next| next < base).then_some(0);
         next.get_or_insert(base);
-        // What lies behind the end of a closed segment was written before it was committed, and is
-        // not needed any more.
+        // Data past the end of a closed segment was written speculatively, before it was committed,
+        // and is obsolete.
         while next.is_none_or(|next| end != Some(next))
             && let Some(part) = reader.next_part()?
         {
@@ -205,11 +205,11 @@ impl Report {
                 SegmentPart::Unreadable { from, to, reason } => {
                     let at_end = last && to == reader.file_bytes() || from >= written_anew;
                     let place = format!("{}:{from}", path.display());
-                    let what = format!("{} bytes are no batch: {reason}", to - from);
+                    let what = format!("{} bytes are not a valid batch: {reason}", to - from);
                     self.add(!at_end, place, what, if at_end { CUT } else { COPIED });
                     index.unreadable(from, to);
                     if !at_end {
-                        // What is missing is told already.
+                        // The gap has been reported already.
                         *next = None;
                     }
                 }
@@ -223,7 +223,7 @@ impl Report {
     fn journal(&mut self, found: JournalState, folder: &Path) {
         self.journal_files = found.files;
         self.groups = found.recovered.groups.len();
-        // A running broker may have removed what it referred to.
+        // A running broker may have deleted a segment that the journal referred to.
         let damage = found.recovered.damage;
         if let Some(damage) = damage.filter(|d| !self.in_use || d.file.starts_with(folder)) {
             let place = format!("{}:{}", damage.file.display(), damage.position);
@@ -234,13 +234,13 @@ impl Report {
             self.add(
                 false,
                 place,
-                "a batch was being written and was not acknowledged".to_owned(),
-                "nothing to do: a start cuts it",
+                "a batch was partly written and never acknowledged".to_owned(),
+                "nothing to do: it is truncated on startup",
             );
         }
     }
 
-    /// A line that is written over, for a person who watches.
+    /// Updates the progress line on the terminal.
     fn show(&self, folder: &Path) {
         let (partitions, megabytes) = (self.partitions, self.bytes / 1_000_000);
         let name = name(folder);
@@ -257,9 +257,9 @@ impl Report {
         }
         for finding in &self.findings {
             let kind = if finding.damage {
-                "damaged"
+                "corrupt"
             } else {
-                "unfinished"
+                "incomplete"
             };
             writeln!(out, "{kind} {}", finding.place)?;
             writeln!(out, "  found   {}", finding.what)?;
@@ -277,8 +277,8 @@ impl Report {
             self.groups
         )?;
         match self.damages() {
-            0 => writeln!(out, "no damage")?,
-            count => writeln!(out, "{count} damaged")?,
+            0 => writeln!(out, "no corruption found")?,
+            count => writeln!(out, "{count} corrupt")?,
         }
         Ok(())
     }
@@ -299,7 +299,7 @@ impl Report {
     }
 }
 
-/// Follows a segment's offset index beside its batches.
+/// Checks a segment's offset index against its batches.
 struct IndexCheck {
     place: String,
     entries: std::vec::IntoIter<IndexedOffset>,
@@ -342,7 +342,7 @@ impl IndexCheck {
                 let (offset, at) = (due.offset, due.position);
                 self.wrong.get_or_insert_with(|| {
                     format!(
-                        "it says that the batch that ends with offset {offset} begins at byte {at}"
+                        "the index has the batch ending at offset {offset} starting at byte {at}"
                     )
                 });
             }
@@ -350,14 +350,14 @@ impl IndexCheck {
         }
     }
 
-    /// Entries into damage cannot be judged.
+    /// Entries that point into an unreadable range cannot be checked.
     fn unreadable(&mut self, from: u64, to: u64) {
         while let Some(due) = self.due
             && due.position < to
         {
             if due.position < from {
                 self.wrong.get_or_insert_with(|| {
-                    format!("it says that a batch begins at byte {}", due.position)
+                    format!("the index has a batch starting at byte {}", due.position)
                 });
             }
             self.due = self.entries.next();
@@ -365,13 +365,13 @@ impl IndexCheck {
     }
 
     fn end(mut self, last: bool, report: &mut Report) {
-        // The segment being written may lose its end in a crash; a start cuts the index too.
+        // The active segment may lose its tail in a crash; startup truncates the index too.
         if let Some(due) = self.due
             && !last
         {
             self.wrong.get_or_insert_with(|| {
                 format!(
-                    "it says that a batch begins at byte {}, after the end",
+                    "the index has a batch starting at byte {}, past the end of the segment",
                     due.position
                 )
             });

@@ -1,4 +1,4 @@
-//! What to do about a broker that does not start.
+//! Remedies for a broker that fails to start.
 
 use anyhow::anyhow;
 use std::error::Error;
@@ -7,7 +7,7 @@ use tidelog_broker::StartError;
 use tidelog_replication::ReplicationError;
 use tidelog_storage::error::{Shortage, StorageError};
 
-/// The cause, once, and the remedy where it is known.
+/// Formats the error with its cause stated once, and a remedy if one is known.
 pub fn explained(error: &StartError) -> anyhow::Error {
     let (setting, address, cause) = match error {
         StartError::Listen {
@@ -23,16 +23,16 @@ pub fn explained(error: &StartError) -> anyhow::Error {
             ..
         })) => {
             let remedy = match cause {
-                Shortage::DiskSpace => "free space outside data.dir, or enlarge the disk",
+                Shortage::DiskSpace => "free up space outside data.dir, or enlarge the disk",
                 Shortage::OpenFiles => "raise the limit (ulimit -n, or LimitNOFILE for systemd)",
             };
             return anyhow!("{error}: {remedy}");
         }
-        // Their texts have the cause in them, so it must not follow once more as the error's
-        // source.
+        // These messages already include the cause, so do not attach it again as the source.
         other if is_refused_by_the_system(other) => {
             return anyhow!(
-                "{other}: let the user who runs the broker write there, or set data.dir to another folder"
+                "{other}: give the broker's user write access, or set data.dir to another \
+                 directory"
             );
         }
         other => return anyhow!("{other}"),
@@ -46,13 +46,13 @@ pub fn explained(error: &StartError) -> anyhow::Error {
 fn of_port(cause: &io::Error, setting: &str) -> String {
     match cause.kind() {
         ErrorKind::AddrInUse => {
-            format!(": stop the program that listens there, or give {setting} another port")
+            format!(": stop the program that listens there, or set {setting} to another port")
         }
         ErrorKind::PermissionDenied => {
-            format!(": ports this low are kept for the system, give {setting} a higher one")
+            format!(": ports this low are privileged; set {setting} to a higher port")
         }
         ErrorKind::AddrNotAvailable => {
-            format!(": write an address of this machine into {setting}, or 0.0.0.0 for all of them")
+            format!(": set {setting} to an address of this machine, or to 0.0.0.0 for all")
         }
         _ => String::new(),
     }
@@ -92,11 +92,11 @@ mod tests {
             source: cause(13),
         };
         for (error, remedy) in [
-            (listen(98), "give listeners another port"),
-            (listen(13), "give listeners a higher one"),
-            (listen(99), "an address of this machine into listeners"),
-            (peer.into(), "give peer.listener another port"),
-            (folder.into(), "set data.dir to another folder"),
+            (listen(98), "set listeners to another port"),
+            (listen(13), "set listeners to a higher port"),
+            (listen(99), "set listeners to an address of this machine"),
+            (peer.into(), "set peer.listener to another port"),
+            (folder.into(), "set data.dir to another directory"),
         ] {
             let said = format!("{:#}", explained(&error));
             assert_eq!(said.matches("(os error").count(), 1, "{said}");

@@ -1,6 +1,6 @@
-//! Counts, sizes and durations as people read them.
+//! Formats counts, sizes and durations for display.
 
-/// A whole number of any kind, or a reference to one, as templates give them.
+/// Any integer type or a reference to one, as passed by templates.
 pub trait Number {
     fn number(&self) -> i64;
 }
@@ -64,7 +64,7 @@ pub fn size(bytes: impl Number) -> String {
     }
     let mut amount = bytes as f64 / 1024.0;
     let mut unit = 0;
-    // What would be rounded to 1024 is one of the next.
+    // A value that would round to 1024 uses the next unit.
     while amount >= 1023.5 && unit + 1 < UNITS.len() {
         amount /= 1024.0;
         unit += 1;
@@ -75,7 +75,7 @@ pub fn size(bytes: impl Number) -> String {
     format!("{text} {}", UNITS[unit])
 }
 
-/// `7 days`, `1 hour 30 minutes`, `250 ms`: the two largest units that it has.
+/// Formats a duration with its two largest units: `7 days`, `1 hour 30 minutes`, `250 ms`.
 #[must_use]
 pub fn duration(ms: impl Number) -> String {
     const UNITS: [(i64, &str); 4] = [
@@ -99,8 +99,8 @@ pub fn duration(ms: impl Number) -> String {
     parts.collect::<Vec<_>>().join(" ")
 }
 
-/// What the value of a setting amounts to, where its name says what it counts: `7 days` for
-/// `retention.ms` 604800000. None where the value says it already.
+/// Formats a setting's value in the unit that its name implies: `7 days` for
+/// `retention.ms` 604800000. `None` if that adds nothing to the raw value.
 #[must_use]
 pub fn of_setting(name: &str, value: &str) -> Option<String> {
     let number: i64 = value.parse().ok()?;
@@ -115,7 +115,7 @@ pub fn of_setting(name: &str, value: &str) -> Option<String> {
     }
 }
 
-/// A sum to which not every partition may have contributed.
+/// Formats a sum that may be missing some partitions.
 #[must_use]
 pub fn at_least(sum: impl Number, is_partial: bool) -> String {
     let bound = if is_partial { "at least " } else { "" };

@@ -1,5 +1,5 @@
-//! The style sheet and the scripts. Their addresses change with their contents, so browsers keep
-//! them for good. Debug builds read them from the disk, for whoever works on them.
+//! The style sheet and scripts. Their URLs change with their contents, so browsers can cache them
+//! indefinitely. Debug builds read them from disk to speed up development.
 
 use super::Console;
 use axum::Router;
@@ -43,7 +43,7 @@ const ASSETS: &[Asset] = &[
     asset!("times.js", SCRIPT),
 ];
 
-/// Of all assets: a new build is another version.
+/// A hash of all assets, which changes whenever one of them does.
 pub static VERSION: LazyLock<String> = LazyLock::new(|| {
     let mut hash = ring::digest::Context::new(&ring::digest::SHA256);
     ASSETS.iter().for_each(|asset| hash.update(asset.bytes));
@@ -88,11 +88,11 @@ pub fn takes_gzip(asked: &HeaderMap) -> bool {
     accepted.is_some_and(|a| a.to_str().is_ok_and(|a| a.contains("gzip")))
 }
 
-/// As gzip.
+/// Compresses with gzip.
 pub fn compressed(bytes: &[u8]) -> Vec<u8> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
     let written = encoder.write_all(bytes).and_then(|()| encoder.finish());
-    // Nothing is written but memory.
+    // Writing to memory cannot fail.
     written.unwrap_or_default()
 }
 
@@ -106,10 +106,10 @@ mod tests {
         assert!(bytes < 60_000, "{bytes} bytes");
     }
 
-    /// Names and texts of the files in a folder of this crate.
+    /// The names and contents of the files in a directory of this crate.
     fn files(folder: &str) -> Vec<(String, String)> {
         let folder = format!("{}/{folder}", env!("CARGO_MANIFEST_DIR"));
-        let files = std::fs::read_dir(folder).expect("the folder");
+        let files = std::fs::read_dir(folder).expect("the directory exists");
         let files = files.map(|file| {
             let path = file.expect("a file").path();
             let name = path.file_name().expect("a name").to_string_lossy();
@@ -126,8 +126,8 @@ mod tests {
         }
     }
 
-    /// Nothing makes a part of the page of what somebody has written, and browsers would refuse
-    /// what stands in the page itself.
+    /// No template or script may turn user input into markup, and none may use inline scripts or
+    /// styles, which browsers would block.
     #[test]
     fn text_stays_text() {
         let unsafe_in_templates =

@@ -1,22 +1,22 @@
-//! Figures of the last hour as a small picture, drawn here. `chart.html` has its template:
-//! `{% import "chart.html" as charts %}`, then `{% call charts::chart(chart) %}{% endcall %}`.
+//! Small server-rendered charts of the last hour's metrics. The template is in `chart.html`: `{%
+//! import "chart.html" as charts %}`, then `{% call charts::chart(chart) %}{% endcall %}`.
 //!
-//! The picture is stretched to whatever room it has. So only curves are in it, and all text stands
-//! beside it, as large as other text.
+//! The image is stretched to fit its container, so it contains only curves. All labels are outside
+//! it, at normal text size.
 
 use super::amounts;
 use super::time::Moment;
 use crate::figures::Series;
 use std::fmt::Write as _;
 
-/// Of the picture; its width is the number of points.
+/// The height of the image; its width is the number of points.
 const HEIGHT: f64 = 100.0;
-/// More are not seen on a screen.
+/// A screen cannot resolve more points than this.
 const POINTS_MAX: usize = 180;
-/// Distances between the lines behind the curves.
+/// Maximum number of intervals between grid lines.
 const STEPS_MAX: f64 = 4.0;
 
-/// What is counted, for the words beside the picture.
+/// The unit of a chart's labels.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unit {
     Bytes,
@@ -27,7 +27,7 @@ pub enum Unit {
 }
 
 impl Unit {
-    /// As people read it, without more digits than they want.
+    /// Formats a value compactly in this unit.
     #[must_use]
     pub fn text(self, value: f64) -> String {
         match self {
@@ -40,7 +40,7 @@ impl Unit {
         }
     }
 
-    /// The smallest round distance of which a few reach up to `max`.
+    /// The smallest round grid step that reaches `max` within the maximum number of intervals.
     fn step(self, max: f64) -> f64 {
         let enough = |step: &f64| step * STEPS_MAX >= max;
         let step = match self {
@@ -53,7 +53,7 @@ impl Unit {
     }
 }
 
-/// 1, 2, 5, 10 and so on, from a power of ten.
+/// The sequence 1, 2, 5, 10 and so on, starting at a power of ten.
 fn round_steps(first: i32) -> impl Iterator<Item = f64> {
     (first..19).flat_map(|power| [1.0, 2.0, 5.0].map(|digit| digit * 10f64.powi(power)))
 }
@@ -82,24 +82,24 @@ fn short(value: f64) -> String {
 /// One curve.
 #[derive(Debug, Clone)]
 pub struct Line {
-    /// Empty where there is only one.
+    /// Empty if the chart has only one curve.
     pub name: String,
-    /// Its last value.
+    /// The latest value.
     pub last: String,
     pub curve: String,
-    /// Below the curve.
+    /// The path of the area below the curve.
     pub area: String,
 }
 
 #[derive(Debug, Clone)]
 pub struct Chart {
     pub title: String,
-    /// What it shows, for who does not see it.
+    /// A text description for screen readers.
     pub told: String,
     pub lines: Vec<Line>,
-    /// Beside the lines behind the curves, from the top.
+    /// The labels of the grid lines, from the top.
     pub scale: Vec<String>,
-    /// Where those lines are.
+    /// The positions of the grid lines.
     pub grid: Vec<f64>,
     pub width: usize,
     pub begin: Moment,
@@ -107,13 +107,13 @@ pub struct Chart {
 }
 
 impl Chart {
-    /// One curve.
+    /// A chart with one curve.
     #[must_use]
     pub fn new(title: &str, unit: Unit, series: &Series) -> Chart {
         Chart::of(title, unit, &[("", series)])
     }
 
-    /// Two curves at most, of the same hour, each with its name.
+    /// A chart with up to two named curves over the same hour.
     #[must_use]
     pub fn of(title: &str, unit: Unit, all: &[(&str, &Series)]) -> Chart {
         let thin: Vec<_> = all.iter().map(|(name, s)| (*name, *s, thin(s))).collect();
@@ -155,17 +155,17 @@ impl Chart {
         }
     }
 
-    /// Nobody has looked yet.
+    /// Whether there are no samples yet.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.lines.iter().all(|line| line.curve.is_empty())
     }
 }
 
-/// Means of neighbours, so that there are not too many.
+/// Averages neighbouring samples to limit the number of points.
 fn thin(series: &Series) -> Vec<Option<f64>> {
     let together = series.values.len().div_ceil(POINTS_MAX).max(1);
-    // From the end on: the last point is as new as it can be.
+    // Group from the end, so that the last point is as recent as possible.
     let groups = series.values.rchunks(together);
     let means = groups.map(|group| {
         let known = group.iter().flatten().count();
@@ -176,7 +176,8 @@ fn thin(series: &Series) -> Vec<Option<f64>> {
     means
 }
 
-/// The curve, and the area below it: one piece for each run of values without a gap.
+/// The SVG paths of the curve and the area below it, with one subpath per run of values without a
+/// gap.
 fn paths(points: &[Option<f64>], top: f64) -> (String, String) {
     let (mut curve, mut area) = (String::new(), String::new());
     let mut begin = 0;
@@ -194,7 +195,7 @@ fn paths(points: &[Option<f64>], top: f64) -> (String, String) {
                 let _ = write!(area, "L{} {height:.1}", begin + place);
             }
             if heights.len() == 1 {
-                // Of a point alone nothing would be seen.
+                // A single point would be invisible.
                 let _ = write!(curve, "{}", if begin == 0 { "h.5" } else { "h-.5" });
             }
             let _ = write!(area, "V{HEIGHT}Z");
@@ -295,7 +296,7 @@ mod tests {
             let mut labels = chart.scale.clone();
             labels.dedup();
             prop_assert_eq!(&labels, &chart.scale);
-            // Inside the picture.
+            // The curve stays inside the image.
             let curve = &chart.lines[0].curve;
             prop_assert!(!curve.contains("M0 -"), "{}", curve);
         }

@@ -1,9 +1,9 @@
-//! The console: pages for people, rendered here and complete without a line of JavaScript.
+//! The web console: server-rendered pages that work without JavaScript.
 //!
-//! A request passes [`guard`], which keeps other sites out, and becomes a [`Visit`]: who looks, and
-//! the cluster in that person's name. [`pages`] has one file a page; each fills a template, which
-//! stands in the [`frame`](page::Frame) that all have in common. What goes wrong is a page as well
-//! ([`trouble`]). [`assets`] are the style sheet and the few scripts, for what HTML cannot do.
+//! A request passes [`guard`], which blocks cross-site requests, and becomes a [`Visit`]: the user,
+//! and a cluster client that acts on the user's behalf. [`pages`] has one file per page; each fills
+//! a template inside the shared [`frame`](page::Frame). Errors are rendered as pages too
+//! ([`trouble`]). [`assets`] holds the style sheet and the few scripts for what HTML cannot do.
 
 mod amounts;
 mod assets;
@@ -34,7 +34,7 @@ use sessions::Sessions;
 use std::sync::Arc;
 use visit::Admins;
 
-/// What all visits share.
+/// State shared by all requests.
 pub struct Console {
     house: Arc<dyn House>,
     sessions: Sessions,
@@ -42,7 +42,7 @@ pub struct Console {
     admins: Admins,
 }
 
-/// All pages, below `/ui/`.
+/// All console routes, under `/ui/`.
 pub fn routes(house: Arc<dyn House>) -> Router {
     let console = Arc::new(Console {
         house,

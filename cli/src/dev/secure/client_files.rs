@@ -1,6 +1,7 @@
-//! Settings with which a user's clients get in: for Java, for librdkafka, and a profile.
+//! Writes a user's client configuration: for Java, for librdkafka, and as a profile.
 //!
-//! Files that are there stay, with what their owner has added, but for the brokers' addresses.
+//! Existing files keep their contents, including manual edits; only the broker addresses are
+//! updated.
 
 use crate::cert::SECRET;
 use anyhow::{Context, Result};
@@ -10,26 +11,26 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use toml::Value;
 
-/// The file of `tidelog`'s profiles.
+/// The name of the `tidelog` profiles file.
 pub const PROFILES: &str = "profiles.toml";
 
-/// What all users have in common.
+/// The connection settings shared by all users.
 pub struct Access<'a> {
     pub folder: &'a Path,
     pub bootstrap: &'a str,
     pub authorities: PathBuf,
 }
 
-/// The file that has a user's password alone.
+/// The path of the file that holds only a user's password.
 pub fn password(folder: &Path, user: &str) -> PathBuf {
     folder.join(format!("{user}.password"))
 }
 
 impl Access<'_> {
-    /// Writes the files of a user; the password last.
+    /// Writes a user's files, the password file last.
     ///
     /// # Errors
-    /// When one cannot be written.
+    /// Fails if a file cannot be written.
     pub fn write(&self, user: &str, password: &str) -> Result<()> {
         let named = |ending: &str| self.folder.join(format!("{user}.{ending}"));
         update(&named("properties"), &self.java(user, password))?;
@@ -85,7 +86,7 @@ impl Access<'_> {
     }
 }
 
-/// Java reads such files as Latin-1.
+/// Escapes text for a Java properties file, which is read as Latin-1.
 fn java_text(text: &str) -> String {
     let units = text.encode_utf16().map(|unit| match u8::try_from(unit) {
         Ok(b'\\') => "\\\\".to_owned(),
@@ -95,7 +96,7 @@ fn java_text(text: &str) -> String {
     units.collect()
 }
 
-/// Writes the file, or only its addresses where it is there.
+/// Writes the file or, if it exists, updates only its broker addresses.
 fn update(path: &Path, text: &str) -> Result<()> {
     let text = match existing(path)? {
         Some(known) => {
@@ -127,7 +128,7 @@ fn with_bootstrap(text: &str, bootstrap: &str) -> String {
     lines.flat_map(|line| [line, "\n"]).collect()
 }
 
-/// Only their owner can read such files.
+/// Writes a file that only its owner can read.
 fn replace(path: &Path, text: &str) -> Result<()> {
     let shown = || format!("write {}", path.display());
     if let Some(folder) = path.parent() {
@@ -146,7 +147,7 @@ mod tests {
 
     #[test]
     fn what_somebody_has_added_stays_when_the_ports_change() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("temporary directory");
         let access = |bootstrap| Access {
             folder: folder.path(),
             bootstrap,
