@@ -1,4 +1,4 @@
-//! gRPC over the same connections as everything else.
+//! gRPC over this crate's connections.
 
 use crate::{Activity, Slot, Stream};
 use futures_util::future::BoxFuture;
@@ -11,24 +11,24 @@ use tonic::transport::server::Connected;
 use tonic::transport::{Channel, Endpoint, Error, Uri};
 
 impl Stream {
-    /// Speaks gRPC over this connection, and over no other: it is not made anew when it ends.
-    /// `endpoint`'s options for sockets do nothing.
+    /// Creates a gRPC channel on this connection. The channel does not reconnect when the
+    /// connection ends, and ignores the socket options of `endpoint`.
     ///
-    /// The future is boxed, so that gRPC's client is compiled with this crate.
+    /// The future is boxed, so that the gRPC client is compiled with this crate.
     ///
     /// # Errors
-    /// Those of gRPC's handshake.
+    /// Fails if the gRPC handshake fails.
     pub fn grpc(self, endpoint: Endpoint) -> BoxFuture<'static, Result<Channel, Error>> {
         let mut stream = Some(TokioIo::new(self));
         let connector = tower::service_fn(move |_: Uri| {
             let stream = stream.take();
-            async move { stream.ok_or_else(|| io::Error::other("it has closed the connection")) }
+            async move { stream.ok_or_else(|| io::Error::other("the peer closed the connection")) }
         });
         Box::pin(async move { endpoint.connect_with_connector(connector).await })
     }
 }
 
-/// So that gRPC's server takes what a [`crate::Listener`] accepts.
+/// Lets the gRPC server use the streams that a [`crate::Listener`] accepts.
 impl Connected for Stream {
     type ConnectInfo = ();
 

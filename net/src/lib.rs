@@ -1,16 +1,16 @@
-//! The network as a broker uses it, for clients and for other brokers: the system's, or a simulated
-//! one.
+//! The broker's network layer for clients and other brokers, backed by the operating system or by a
+//! simulation.
 //!
-//! [`Network`] listens and connects; a [`Stream`] is one connection, whichever side made it.
-//! [`WriteHalf::write_pieces`] sends answers whose records are in files without copying them, and
-//! `grpc` is what gRPC needs to run over the same connections. A [`SimulatedNetwork`] takes the
-//! system's place in the simulation of whole brokers (`simulation/`).
+//! [`Network`] listens and connects, and a [`Stream`] is one inbound or outbound connection.
+//! [`WriteHalf::write_slices`] sends responses without copying the records that are in files.
+//! `grpc` runs gRPC over the same connections. A [`SimulatedNetwork`] replaces the operating system
+//! in the broker simulation (`simulation/`).
 //!
-//! [`tls`] opens encrypted connections, and reads the keystores that takes. A
+//! [`tls`] opens encrypted connections and reads the keystores that they need. A
 //! [`ConnectionLimiter`] bounds the number of a port's connections and their idle time.
 //!
-//! Who may connect, and what is spoken, is decided above. The client (`client/`) does not use this
-//! crate: it has connections of its own, which its users can replace.
+//! Access control and protocols belong to higher layers. The client (`client/`) does not use this
+//! crate: it has its own connections, which its users can replace.
 
 mod grpc;
 mod limiter;

@@ -28,7 +28,7 @@ enum State {
 
 /// The connections of one port. The task that accepts them owns it.
 pub struct ConnectionLimiter {
-    /// Names the limit in the log.
+    /// The name of the limit in log messages.
     name: &'static str,
     idle_timeout: Duration,
     connections: Vec<(IpAddr, watch::Sender<State>)>,
@@ -43,7 +43,7 @@ pub struct Slot {
     idle_timeout: Duration,
 }
 
-/// Reports what a connection is doing.
+/// A handle for reporting a connection's activity.
 #[derive(Clone)]
 pub struct Activity(watch::Sender<State>);
 
@@ -208,7 +208,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn only_idle_time_counts() {
         let mut limiter = ConnectionLimiter::new("a limit", IDLE);
-        let mut slot = admit(&mut limiter, 1, 1).await.expect("room");
+        let mut slot = admit(&mut limiter, 1, 1).await.expect("a free slot");
         let (first, second) = (slot.activity().busy(), slot.activity().busy());
         drop(first);
         assert!(timeout(IDLE * 100, slot.expired()).await.is_err());
@@ -223,7 +223,7 @@ mod tests {
         let mut limiter = ConnectionLimiter::new("a limit", IDLE);
         let mut slots = Vec::new();
         for host in [1, 2, 2, 2, 2] {
-            slots.push(admit(&mut limiter, host, 5).await.expect("room"));
+            slots.push(admit(&mut limiter, host, 5).await.expect("a free slot"));
         }
         let _busy = slots[1].activity().busy();
         let _new = admit(&mut limiter, 2, 5).await.expect("a replacement");
@@ -236,7 +236,7 @@ mod tests {
         let mut limiter = ConnectionLimiter::new("a limit", IDLE).with_preemption();
         let mut slots = Vec::new();
         for host in [1, 1, 2] {
-            slots.push(admit(&mut limiter, host, 3).await.expect("room"));
+            slots.push(admit(&mut limiter, host, 3).await.expect("a free slot"));
         }
         let _busy: Vec<Busy> = slots.iter().map(|slot| slot.activity().busy()).collect();
         assert!(admit(&mut limiter, 1, 3).await.is_none());
@@ -248,7 +248,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_new_connection_is_rejected_while_all_are_busy() {
         let mut limiter = ConnectionLimiter::new("a limit", IDLE);
-        let slot = admit(&mut limiter, 1, 1).await.expect("room");
+        let slot = admit(&mut limiter, 1, 1).await.expect("a free slot");
         let _busy = slot.activity().busy();
         assert!(admit(&mut limiter, 2, 1).await.is_none());
         drop(slot);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream, lookup_host};
 use tokio::time::timeout;
 
-/// Where connections come from and go to.
+/// The real or simulated network.
 #[derive(Clone)]
 pub enum Network {
     System,
@@ -16,10 +16,10 @@ pub enum Network {
 }
 
 impl Network {
-    /// Listens at `HOST:PORT`.
+    /// Listens on `HOST:PORT`.
     ///
     /// # Errors
-    /// When the address is taken, or none of this host's.
+    /// Fails if the address is in use or does not belong to this host.
     pub async fn bind(&self, address: &str) -> io::Result<Listener> {
         Ok(match self {
             Network::System => Listener::Tcp(TcpListener::bind(address).await?),
@@ -29,10 +29,11 @@ impl Network {
         })
     }
 
-    /// Connects to `HOST:PORT`. Each of the host's addresses has `limit` to answer.
+    /// Connects to `HOST:PORT`, with a timeout of `limit` for each of the host's addresses.
     ///
     /// # Errors
-    /// When the host is not known, or does not let us in; of several addresses, that of the last.
+    /// Fails if the host cannot be resolved or reached. With several addresses, returns the last
+    /// error.
     pub async fn connect(&self, address: &str, limit: Duration) -> io::Result<Stream> {
         match self {
             Network::System => connect_tcp(address, limit).await.map(Stream::Tcp),
@@ -66,10 +67,10 @@ pub enum Listener {
 }
 
 impl Listener {
-    /// The next connection, and who made it.
+    /// Accepts the next connection and returns it with its peer address.
     ///
     /// # Errors
-    /// Those of the system, most of which pass.
+    /// Returns the operating system's errors, most of which are transient.
     pub async fn accept(&self) -> io::Result<(Stream, SocketAddr)> {
         match self {
             Listener::Tcp(listener) => {
@@ -84,7 +85,7 @@ impl Listener {
         }
     }
 
-    /// The port that the system chose for port 0.
+    /// The bound port, which the system chooses if port 0 was requested.
     pub fn port(&self) -> Option<u16> {
         match self {
             Listener::Tcp(listener) => listener.local_addr().ok().map(|a| a.port()),
@@ -115,7 +116,7 @@ mod tests {
     async fn a_host_that_does_not_answer_is_given_up() {
         let network = Network::Simulated(Arc::new(Silent));
         let connected = network.connect("broker-1:9094", Duration::from_millis(5));
-        let error = connected.await.err().expect("nobody answers");
+        let error = connected.await.err().expect("the connection times out");
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
     }
 }

@@ -1,4 +1,4 @@
-//! Answers in pieces, some of which are in files.
+//! Vectored writes of responses whose slices may be in files.
 
 use crate::WriteHalf;
 use std::io::{self, IoSlice};
@@ -6,19 +6,20 @@ use tidelog_storage::log::Slice;
 use tokio::io::{AsyncWriteExt, Interest};
 use tokio::net::TcpStream;
 
-/// Slices that the system takes in one vectored write.
+/// Maximum number of slices in one vectored write.
 const SLICES_MAX: usize = 1024;
-/// What TLS takes in one write: it encrypts so much at a time.
+/// Maximum number of bytes that TLS encrypts in one write.
 const TLS_BYTES_MAX: usize = 64 * 1024;
-/// Pieces of a file below this are copied with what is around them: a call of their own costs more.
+/// Smaller file slices are copied together with their neighbours, which is cheaper than a separate
+/// system call.
 const SEND_FILE_BYTES_MIN: usize = 16 * 1024;
 
 impl WriteHalf {
-    /// Writes all pieces with as few calls as the socket allows. Those that are in a file go from
-    /// there, where the connection is plain TCP; TLS encrypts each from where it is.
+    /// Writes all slices with as few system calls as possible. On plain TCP, slices that are in a
+    /// file are sent with `sendfile`. TLS encrypts each slice from memory.
     ///
     /// # Errors
-    /// Those of the connection; a part may have been sent.
+    /// Returns the connection's error. Part of the data may have been sent.
     pub async fn write_pieces(&mut self, mut pieces: Vec<Slice>) -> io::Result<()> {
         let mut first = 0;
         while first < pieces.len() {
@@ -58,7 +59,7 @@ impl WriteHalf {
             }
         }
         match self {
-            // It may keep what it has encrypted until there is more.
+            // TLS may buffer encrypted data until it is flushed.
             WriteHalf::Tls(write) => write.flush().await,
             _ => Ok(()),
         }
@@ -69,7 +70,8 @@ fn is_sent_from_file(piece: &Slice) -> bool {
     piece.len() >= SEND_FILE_BYTES_MIN && piece.place().is_some()
 }
 
-/// Sends what the socket has room for, without copying it through this process; how much that was.
+/// Sends as much as the socket accepts, without copying it through this process. Returns the number
+/// of bytes sent.
 async fn send_file(socket: &TcpStream, piece: &Slice) -> io::Result<usize> {
     let Some((file, position)) = piece.place() else {
         return Ok(0);
@@ -91,7 +93,7 @@ mod tests {
     use tokio::io::AsyncReadExt;
     use tokio::net::TcpSocket;
 
-    /// Also where the socket takes only a part.
+    /// Includes partial writes.
     #[tokio::test]
     async fn pieces_from_files_and_memory_arrive_in_order() {
         let mut file = tempfile::tempfile().expect("a file");
@@ -111,7 +113,7 @@ mod tests {
             part,
         ];
         let expected = pieces.concat();
-        // Far smaller than what is sent.
+        // The send buffer is much smaller than the data.
         let socket = TcpSocket::new_v4().expect("a socket");
         socket.set_send_buffer_size(32 * 1024).expect("set");
         socket.bind(([127, 0, 0, 1], 0).into()).expect("bound");

@@ -1,4 +1,4 @@
-//! What a simulation provides in place of the system's network.
+//! The traits that a simulation implements to replace the real network.
 
 use futures_util::future::BoxFuture;
 use std::io;
@@ -7,7 +7,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 /// The network as one simulated host sees it.
 pub trait SimulatedNetwork: Send + Sync {
-    /// Listens at `HOST:PORT`.
+    /// Listens on `HOST:PORT`.
     fn bind(&self, address: String) -> BoxFuture<'static, io::Result<Box<dyn SimulatedListener>>>;
     /// Connects to `HOST:PORT`.
     fn connect(&self, address: String) -> BoxFuture<'static, io::Result<Box<dyn SimulatedStream>>>;
@@ -15,12 +15,12 @@ pub trait SimulatedNetwork: Send + Sync {
 
 /// Accepts connections of a simulated network.
 pub trait SimulatedListener: Send + Sync {
-    /// The next connection, and who made it.
+    /// Accepts the next connection and returns it with its peer address.
     fn accept(&self) -> BoxFuture<'_, io::Result<(Box<dyn SimulatedStream>, SocketAddr)>>;
 }
 
 /// A connection of a simulated network.
 pub trait SimulatedStream: AsyncRead + AsyncWrite + Send + Unpin {
-    /// Waits for the first byte, which stays to be read; `None` at the end.
+    /// Waits for the first byte without consuming it. Returns `None` at the end of the stream.
     fn peek(&mut self) -> BoxFuture<'_, io::Result<Option<u8>>>;
 }

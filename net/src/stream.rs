@@ -1,4 +1,4 @@
-//! One connection, of a peer or a client.
+//! A connection to a peer or a client.
 
 use crate::SimulatedStream;
 use rustix::net::sockopt;
@@ -12,30 +12,30 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::time::timeout;
 use tokio_rustls::TlsStream;
 
-/// A word of farewell waits no longer for room in the socket.
+/// Maximum wait for socket buffer space when sending the TLS `close_notify`.
 const GOODBYE: Duration = Duration::from_secs(1);
 
 /// See [`Stream::close_when_unresponsive`].
 const UNRESPONSIVE_AFTER: Duration = Duration::from_secs(60);
 
-/// Encrypted, over another one, of which it may read ahead.
+/// A TLS stream over another stream, with a read-ahead buffer.
 type Encrypted = TlsStream<BufReader<Stream>>;
 
-/// A connection, of the system's or of a simulated network.
+/// A real or simulated connection.
 pub enum Stream {
     Tcp(TcpStream),
     Simulated(Box<dyn SimulatedStream>),
     Tls(Box<Encrypted>),
 }
 
-/// Of a [`Stream`].
+/// The read half of a [`Stream`].
 pub enum ReadHalf {
     Tcp(OwnedReadHalf),
     Simulated(tokio::io::ReadHalf<Box<dyn SimulatedStream>>),
     Tls(tokio::io::ReadHalf<Box<Encrypted>>),
 }
 
-/// Of a [`Stream`].
+/// The write half of a [`Stream`].
 pub enum WriteHalf {
     Tcp(OwnedWriteHalf),
     Simulated(tokio::io::WriteHalf<Box<dyn SimulatedStream>>),
@@ -64,7 +64,7 @@ impl Stream {
     /// data, for a minute. Call it before a TLS handshake.
     ///
     /// # Errors
-    /// When the system does not support the socket options.
+    /// Fails if the system does not support the socket options.
     pub fn close_when_unresponsive(&self) -> io::Result<()> {
         if let Stream::Tcp(socket) = self {
             sockopt::set_socket_keepalive(socket, true)?;
@@ -75,7 +75,7 @@ impl Stream {
         Ok(())
     }
 
-    /// Waits for the first byte, which stays to be read; `None` at the end.
+    /// Waits for the first byte without consuming it. Returns `None` at the end of the stream.
     pub async fn peek(&mut self) -> io::Result<Option<u8>> {
         match self {
             Stream::Tcp(stream) => {
@@ -90,8 +90,8 @@ impl Stream {
 }
 
 impl WriteHalf {
-    /// Tells the other side that nothing more comes, where it would otherwise suspect that somebody
-    /// has cut the connection: TLS.
+    /// Sends `close_notify` on a TLS connection, so that the peer does not report a truncated
+    /// stream. Does nothing on other connections.
     pub async fn say_goodbye(&mut self) {
         if let WriteHalf::Tls(write) = self {
             let _ = timeout(GOODBYE, write.shutdown()).await;
@@ -99,7 +99,7 @@ impl WriteHalf {
     }
 }
 
-/// Calls the same method of what is inside.
+/// Delegates a call to the wrapped stream.
 macro_rules! inner {
     ($this:ident, $kind:ident, $inner:ident => $call:expr) => {
         match $this.get_mut() {

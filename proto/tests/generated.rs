@@ -1,5 +1,6 @@
-//! `src/peer.rs` is what `proto/peer.proto` says: generated here and committed, so that nobody's
-//! build needs the generator. `UPDATE_PROTO=1 cargo test -p tidelog-proto` writes it anew.
+//! Checks that `src/peer.rs` matches `proto/peer.proto`. The file is generated here and committed,
+//! so that builds do not need the generator. `UPDATE_PROTO=1 cargo test -p tidelog-proto`
+//! regenerates it.
 
 use std::path::Path;
 
@@ -7,7 +8,7 @@ use std::path::Path;
 fn the_messages_are_those_of_the_proto_file() -> Result<(), Box<dyn std::error::Error>> {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
     let folder = tempfile::tempdir()?;
-    // protox parses the files in Rust: no protoc has to be installed.
+    // protox parses the files in Rust, so protoc need not be installed.
     let files = protox::compile([here.join("proto/peer.proto")], [here.join("proto")])?;
     tonic_prost_build::configure()
         .bytes(".")
@@ -21,7 +22,8 @@ fn the_messages_are_those_of_the_proto_file() -> Result<(), Box<dyn std::error::
     }
     assert!(
         generated == std::fs::read_to_string(committed)?,
-        "proto/src/peer.rs is not what peer.proto says: run UPDATE_PROTO=1 cargo test -p tidelog-proto"
+        "proto/src/peer.rs does not match peer.proto: run UPDATE_PROTO=1 cargo test -p \
+         tidelog-proto"
     );
     Ok(())
 }

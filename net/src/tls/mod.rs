@@ -1,11 +1,11 @@
-//! TLS: certificates and keys as people have them, and handshakes.
+//! TLS: certificates and keys in the common file formats, and handshakes.
 //!
-//! [`server`] makes an [`Acceptor`] of an [`Identity`] and what clients have to show; [`client`]
-//! makes a [`Connector`], for servers that connect to each other. What they need comes from a
-//! [`store`], which is read from [`pem`], [`pkcs12`] or [`jks`]; [`cipher`] undoes their passwords.
-//! [`certificate`] reads what a certificate says, [`name`] writes whose it is, [`hosts`] which
-//! machines it is for. [`der`] and [`ber`] decode names, keys and keystores. Certificates are
-//! verified by `tidelog-trust`.
+//! [`server`] builds an [`Acceptor`] from an [`Identity`] and the client authentication settings.
+//! [`client`] builds a [`Connector`] for connections between servers. Keys and certificates come
+//! from a [`store`], which is read from [`pem`], [`pkcs12`] or [`jks`] and decrypted by [`cipher`].
+//! [`certificate`] parses certificates, [`name`] formats their subjects and [`hosts`] their host
+//! names. [`der`] and [`ber`] decode names, keys and keystores. Certificates are verified by
+//! `tidelog-trust`.
 
 mod ber;
 mod certificate;
@@ -36,8 +36,7 @@ pub use server::{
 pub use store::{Passwords, Store, StoreKind};
 pub use tidelog_trust::TrustStore;
 
-/// Where connections carry much, so many encrypted bytes are read at a time: by itself TLS reads
-/// four times for one of its records.
+/// Read-ahead on high-throughput connections. Without it, TLS issues four reads per record.
 const READ_AHEAD_BYTES: usize = 64 * 1024;
-/// And so many are encrypted and written at a time.
+/// Bytes encrypted and written at a time on high-throughput connections.
 const LARGE_WRITE_BYTES: usize = 256 * 1024;

@@ -1,7 +1,7 @@
-//! Reads and writes the values of tables in Kafka's format.
+//! Reads and writes table values in Kafka's wire format.
 //!
-//! Old versions have lengths of two or four bytes. Flexible ones write a length as a number of
-//! variable size, one larger than it is, and end each struct with its tagged fields (KIP-482).
+//! Non-flexible versions use lengths of two or four bytes. Flexible versions write the length plus
+//! one as a varint, and end each struct with its tagged fields (KIP-482).
 
 use crate::layout::{Field, Kind, Table};
 use bytes::{Buf, BufMut, Bytes};
@@ -9,27 +9,27 @@ use kafka_protocol::protocol::StrBytes;
 use kafka_protocol::protocol::buf::ByteBuf;
 use uuid::Uuid;
 
-/// Why bytes are no such message, or a message cannot be written.
+/// The reason why a message cannot be decoded or encoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
-    #[error("it ends too early")]
+    #[error("truncated message")]
     Truncated,
-    #[error("a length of {0}")]
+    #[error("invalid length {0}")]
     Length(i64),
-    #[error("null where this version has a value")]
+    #[error("null in a field that is not nullable in this version")]
     Null,
-    #[error("a text that is not UTF-8")]
+    #[error("a string is not valid UTF-8")]
     Text,
-    #[error("there is no version {0}")]
+    #[error("unsupported version {0}")]
     Version(i16),
 }
 
 type Result<T, E = Malformed> = std::result::Result<T, E>;
 
-/// Elements that memory is taken for before they are read: a count alone proves nothing.
+/// Maximum number of array elements to preallocate, because the declared count is untrusted.
 const ROOM_MAX: usize = 1024;
 
-/// What is left of a message.
+/// The unread part of a message.
 pub struct Reader {
     left: Bytes,
     pub(crate) version: i16,
@@ -45,8 +45,8 @@ impl Reader {
         Ok(value)
     }
 
-    /// Reads the tagged fields at the end of a struct. `take` gets the content of each, and leaves
-    /// alone what it does not know.
+    /// Reads the tagged fields at the end of a struct. `take` receives the content of each and
+    /// ignores unknown tags.
     pub(crate) fn tags(
         &mut self,
         mut take: impl FnMut(u32, &mut Reader) -> Result<()>,
@@ -88,7 +88,8 @@ impl Reader {
         Ok(value)
     }
 
-    /// How many bytes or elements follow; `None` for null. An element takes a byte at least.
+    /// Reads the number of bytes or elements that follow, or `None` for null. Each element takes at
+    /// least one byte.
     fn length(&mut self, old: Old) -> Result<Option<usize>> {
         let length = match old {
             _ if self.flexible => i64::from(self.varint()?) - 1,
@@ -106,7 +107,7 @@ impl Reader {
     }
 }
 
-/// Where a message is written to.
+/// The output of a message being encoded.
 pub struct Writer<'a> {
     out: &'a mut dyn BufMut,
     pub(crate) version: i16,
@@ -121,7 +122,7 @@ impl Writer<'_> {
         value.write(self)
     }
 
-    /// The content of a tagged field.
+    /// Encodes the content of a tagged field.
     pub(crate) fn content<T: Value>(&self, field: &Field, value: &T) -> Result<Vec<u8>> {
         let mut content = Vec::new();
         let mut to = Writer {
@@ -172,26 +173,26 @@ impl Writer<'_> {
     }
 }
 
-/// Lengths in versions that are not flexible.
+/// The width of a length in non-flexible versions.
 #[derive(Clone, Copy)]
 enum Old {
     TwoBytes,
     FourBytes,
 }
 
-/// What a field can be.
+/// A type that a field can have.
 pub trait Value: Sized {
     const KIND: Kind;
 
-    /// What it is where a version lacks it and the table says nothing else.
+    /// The value in versions that lack the field, unless the table gives a default.
     fn absent() -> Self;
 
     /// # Errors
-    /// When the bytes are none.
+    /// Fails if the bytes are not a valid value.
     fn read(from: &mut Reader) -> Result<Self>;
 
     /// # Errors
-    /// When it is too long for the version.
+    /// Fails if the value is too long for the version.
     fn write(&self, to: &mut Writer<'_>) -> Result<()>;
 
     fn is_null(&self) -> bool {
@@ -202,34 +203,34 @@ pub trait Value: Sized {
     fn any(noise: &mut crate::tests::Noise, version: i16) -> Self;
 }
 
-/// What an array can be of.
+/// A type that can be an array element.
 pub trait Element: Value {
     const ARRAY: Kind;
 }
 
-/// What a version may have as null: in tables an `Option`.
+/// A type that can be null in some versions. Tables declare it as an `Option`.
 pub trait Nullable: Value {
     const OPTION: Kind = Self::KIND;
 
     /// # Errors
-    /// As [`Value::read`].
+    /// See [`Value::read`].
     fn read_option(from: &mut Reader) -> Result<Option<Self>>;
 
     /// # Errors
-    /// As [`Value::write`].
+    /// See [`Value::write`].
     fn write_option(value: Option<&Self>, to: &mut Writer<'_>) -> Result<()>;
 }
 
-/// A struct of a table; `tables!` implements it.
+/// A struct defined by a table. `tables!` implements this trait.
 pub trait Struct: Default {
     const FIELDS: &'static [Field];
 
     /// # Errors
-    /// As [`Value::read`].
+    /// See [`Value::read`].
     fn read_fields(from: &mut Reader) -> Result<Self>;
 
     /// # Errors
-    /// As [`Value::write`].
+    /// See [`Value::write`].
     fn write_fields(&self, to: &mut Writer<'_>) -> Result<()>;
 
     #[cfg(test)]
@@ -504,10 +505,10 @@ impl<S: Struct> Nullable for S {
     }
 }
 
-/// Reads a message and leaves what comes after it.
+/// Decodes a message and leaves any following bytes unread.
 ///
 /// # Errors
-/// When the bytes are no such message, or there is no such version.
+/// Fails if the message is malformed or the version is unsupported.
 pub(crate) fn decode<S: Struct>(table: &Table, from: &mut impl ByteBuf, version: i16) -> Result<S> {
     let all = from.remaining();
     let mut reader = Reader {
@@ -520,10 +521,10 @@ pub(crate) fn decode<S: Struct>(table: &Table, from: &mut impl ByteBuf, version:
     Ok(message)
 }
 
-/// Writes a message.
+/// Encodes a message.
 ///
 /// # Errors
-/// When there is no such version, or it cannot say what the message says.
+/// Fails if the version is unsupported or cannot represent the message.
 pub(crate) fn encode<S: Struct>(
     table: &Table,
     message: &S,
@@ -537,10 +538,10 @@ pub(crate) fn encode<S: Struct>(
     })
 }
 
-/// Bytes that `part`, a struct within a message of `table`, takes in that version.
+/// The encoded size in `version` of `part`, a struct within a message of `table`.
 ///
 /// # Errors
-/// When it cannot be written in that version.
+/// Fails if `part` cannot be encoded in that version.
 pub fn encoded_size<S: Struct>(table: &Table, part: &S, version: i16) -> Result<usize> {
     let mut bytes = Vec::new();
     encode(table, part, &mut bytes, version)?;

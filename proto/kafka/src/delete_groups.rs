@@ -1,4 +1,4 @@
-//! DeleteGroups: version 3 may say why a group was not deleted.
+//! DeleteGroups: version 3 adds an error message for each group.
 
 use kafka_protocol::protocol::StrBytes;
 

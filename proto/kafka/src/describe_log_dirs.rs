@@ -1,4 +1,5 @@
-//! DescribeLogDirs: version 5 says whether a folder takes new partitions.
+//! DescribeLogDirs: version 5 reports whether a log directory is cordoned, and so accepts no new
+//! partitions.
 
 use kafka_protocol::protocol::StrBytes;
 

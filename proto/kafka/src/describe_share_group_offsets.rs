@@ -1,7 +1,7 @@
-//! DescribeShareGroupOffsets: where a share group is in its partitions (KIP-932). Version 1 has
-//! the lag (KIP-1226).
+//! DescribeShareGroupOffsets: the start offsets of a share group (KIP-932). Version 1 adds the lag
+//! (KIP-1226).
 //!
-//! Tidelog adds to each partition, in a tagged field that others skip, what people ask of a queue.
+//! Tidelog adds queue details to each partition, in a tagged field that other clients skip.
 
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
@@ -52,41 +52,41 @@ tables! {
         queue: Option<Queue> = None, 0+, null 0+, tag 10000;
     }
 
-    /// What a group has done with a partition's records. Times are milliseconds since 1970, -1
-    /// where there is none.
+    /// A group's delivery statistics for one partition. Times are milliseconds since the Unix
+    /// epoch, or -1 if absent.
     Queue {
-        /// With members.
+        /// Records acquired by members.
         in_flight: i32, 0+;
-        /// Given back, to be handed out again.
+        /// Released records that await redelivery.
         tried: i32, 0+;
-        /// When the oldest record was written that is not done with.
+        /// Timestamp of the oldest unfinished record.
         oldest_ms: i64 = -1, 0+;
         acknowledged: i64, 0+;
-        /// Given up because a member rejected them.
+        /// Records archived because a member rejected them.
         rejected: i64, 0+;
-        /// Given up because they were handed out too often.
+        /// Records archived because they reached the delivery limit.
         exhausted: i64, 0+;
-        /// Given up because the log has lost them.
+        /// Records archived because they were deleted from the log.
         lost: i64, 0+;
         dead_letters: i64, 0+;
-        /// The first that nobody has had; nor has anybody had those behind it.
+        /// The offset from which no record has been delivered.
         next_offset: i64 = -1, 0+;
-        /// Given up, and their dead letters not written yet.
+        /// Archived records whose dead letters are not written yet.
         dead: i32, 0+;
-        /// Why dead letters cannot be written; null: nothing stands in the way.
+        /// The reason why dead letters cannot be written, or null if they can.
         trouble: Option<StrBytes> = None, 0+, null 0+;
-        /// The first of those that are in flight or were tried, in order.
+        /// The first acquired or released records, in offset order.
         records: Vec<QueueRecords>, 0+;
     }
 
-    /// Neighbours in the same state.
+    /// Consecutive records in the same state.
     QueueRecords {
         first_offset: i64, 0+;
         last_offset: i64, 0+;
         deliveries: i32, 0+;
-        /// Who has them; null: nobody.
+        /// The member that has acquired the records, or null.
         member_id: Option<StrBytes> = None, 0+, null 0+;
-        /// When their lock ends, or before which they are not handed out again.
+        /// The time at which their lock expires, or the earliest time of redelivery.
         until_ms: i64 = -1, 0+;
     }
 }

@@ -1,38 +1,42 @@
-//! How the bytes of a message are laid out: what its table says, for whoever does not decode it.
+//! The byte layout of a message as given by its table, for code that inspects messages without
+//! decoding them.
 
 use crate::codec::{Malformed, Value};
 
-/// How a field is written.
+/// The encoding of a field.
 #[derive(Debug, Clone, Copy)]
 pub enum Kind {
-    /// So many bytes.
+    /// A value of this many bytes.
     Fixed(usize),
     String,
-    /// A string with a two-byte length even in flexible versions: the client id of the header.
+    /// A string with a two-byte length even in flexible versions: the client ID in the request
+    /// header.
     ShortString,
     Bytes,
     Structs(&'static [Field]),
-    /// An array of elements of so many bytes.
+    /// An array whose elements have this many bytes.
     Fixeds(usize),
     Strings,
-    /// A byte that says whether a struct follows.
+    /// A byte that indicates whether a struct follows.
     OptionalStruct(&'static [Field]),
     Struct(&'static [Field]),
 }
 
-/// A field and the versions that have it, both ends included.
+/// A field and the inclusive range of versions that have it.
 #[derive(Debug, Clone, Copy)]
 pub struct Field {
-    /// Its name and Rust type as in the table; empty in layouts of messages that have no table.
+    /// The name and Rust type as written in the table. Both are empty for messages that have no
+    /// table.
     pub name: &'static str,
     pub rust_type: &'static str,
     pub kind: Kind,
     pub since: i16,
     pub until: i16,
-    /// First version in which it may be null. Of fields without a table the decoder knows.
+    /// First version in which the field may be null. For messages without a table, the decoder
+    /// checks this.
     pub null_since: Option<i16>,
     pub tag: Option<u32>,
-    /// What the table says it is where a version lacks it; empty: zero, or no elements.
+    /// The table's default for versions that lack the field. Empty means zero or no elements.
     pub default: &'static str,
 }
 
@@ -91,7 +95,7 @@ impl Field {
         self.tag == Some(tag) && self.is_in(version)
     }
 
-    /// Whether the version has such a value: not all have null.
+    /// Whether `version` can represent `value`, which it may not if `value` is null.
     pub(crate) fn takes<T: Value>(&self, value: &T, version: i16) -> bool {
         !value.is_null() || self.null_since.is_some_and(|since| since <= version)
     }
@@ -105,7 +109,7 @@ pub struct Shape {
     pub fields: &'static [Field],
 }
 
-/// A message as its table has it.
+/// A message as defined by its table.
 #[derive(Debug, Clone, Copy)]
 pub struct Table {
     pub name: &'static str,

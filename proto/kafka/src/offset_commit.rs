@@ -1,4 +1,4 @@
-//! OffsetCommit: version 10 names topics by id (KIP-848).
+//! OffsetCommit: version 10 identifies topics by ID (KIP-848).
 
 use kafka_protocol::messages::OffsetCommitResponse;
 use kafka_protocol::protocol::StrBytes;

@@ -1,4 +1,4 @@
-//! OffsetFetch: version 10 names topics by id (KIP-848).
+//! OffsetFetch: version 10 identifies topics by ID (KIP-848).
 
 use kafka_protocol::messages::OffsetFetchResponse;
 use kafka_protocol::protocol::StrBytes;

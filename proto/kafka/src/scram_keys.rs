@@ -14,17 +14,18 @@ use bytes::Bytes;
 pub const TAG: i32 = 10_000;
 /// Only asks whether the broker knows these fields.
 pub const PROBE: &[u8] = &[0];
-/// Asks for the keys. Only super users may.
+/// Requests the keys. Only super users are authorized.
 pub const EXPORT: &[u8] = &[1];
 
-/// What a server keeps of a password (RFC 5802); encoded as the three fields in this order.
+/// The data that a server stores for a password (RFC 5802), encoded as the three fields in this
+/// order.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ScramKeys {
     /// Verifies the client's proof. As long as the mechanism's hash.
     pub stored_key: Vec<u8>,
     /// Signs the server's last message. As long as the mechanism's hash.
     pub server_key: Vec<u8>,
-    /// Of any length.
+    /// The salt, of any length.
     pub salt: Vec<u8>,
 }
 

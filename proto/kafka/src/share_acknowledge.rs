@@ -1,5 +1,5 @@
-//! ShareAcknowledge: takes acknowledgements of a member of a share group (KIP-932). Version 2
-//! renews (KIP-1222).
+//! ShareAcknowledge: carries the acknowledgements of a share group member (KIP-932). Version 2 adds
+//! lock renewal (KIP-1222).
 
 use crate::share_fetch::{AcknowledgementBatch, LeaderIdAndEpoch, NodeEndpoint};
 use kafka_protocol::protocol::StrBytes;

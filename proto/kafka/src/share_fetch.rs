@@ -1,5 +1,5 @@
-//! ShareFetch: hands records to a member of a share group, and takes its acknowledgements
-//! (KIP-932). Version 2 counts records, and renews (KIP-1206, KIP-1222).
+//! ShareFetch: acquires records for a share group member and carries its acknowledgements
+//! (KIP-932). Version 2 adds a strict record limit and lock renewal (KIP-1206, KIP-1222).
 
 use bytes::Bytes;
 use kafka_protocol::protocol::StrBytes;
@@ -34,7 +34,7 @@ tables! {
         acknowledgement_batches: Vec<AcknowledgementBatch>, 0+;
     }
 
-    /// One type for all of its offsets, or one for each.
+    /// Has either one acknowledge type for all of its offsets, or one for each.
     AcknowledgementBatch {
         first_offset: i64, 0+;
         last_offset: i64, 0+;
@@ -76,7 +76,7 @@ tables! {
         leader_epoch: i32, 0+;
     }
 
-    /// Offsets of one batch, handed out together.
+    /// Offsets of one batch that were acquired together.
     AcquiredRecords {
         first_offset: i64, 0+;
         last_offset: i64, 0+;

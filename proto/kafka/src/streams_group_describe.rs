@@ -97,7 +97,7 @@ tables! {
         topic_configs: Vec<KeyValue>, 0+;
     }
 
-    /// What a plug-in of the broker knows of a topology (KIP-1331).
+    /// The description of a topology that a broker plugin provides (KIP-1331).
     TopologyDescription {
         subtopologies: Vec<TopologyDescriptionSubtopology>, 1+;
         global_stores: Vec<TopologyDescriptionGlobalStore>, 1+;

@@ -1,4 +1,4 @@
-//! StreamsGroupHeartbeat: a member of a streams group (KIP-1071).
+//! StreamsGroupHeartbeat: the heartbeat of a streams group member (KIP-1071).
 
 use kafka_protocol::protocol::StrBytes;
 

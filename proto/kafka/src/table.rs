@@ -1,13 +1,14 @@
-//! The macros that make messages of their tables.
+//! The macros that generate messages from their tables.
 
-/// Structs, each from a table of its fields in Kafka's order:
+/// Generates structs, each from a table of its fields in Kafka's order:
 ///
 /// ```text
 /// name: type = default, versions, null versions, tag number;
 /// ```
 ///
-/// Versions are written as Kafka writes them (`3+`, `0-7`). Only name, type and versions must be
-/// there. Without a default it is zero, or empty. What may be null in some version is an `Option`.
+/// Versions use Kafka's notation (`3+`, `0-7`). Only the name, type and versions are required.
+/// Without a default, a field is zero or empty. A field that is nullable in any version is an
+/// `Option`.
 macro_rules! tables {
     ($(
         $(#[$about:meta])*
@@ -26,7 +27,7 @@ macro_rules! tables {
             )+
         }
 
-        /// Each field's row under its name.
+        /// The layout of each field, as a constant with the field's name.
         #[allow(non_upper_case_globals)]
         impl $name {$(
             const $field: $crate::layout::Field = $crate::layout::Field::named(
@@ -114,7 +115,7 @@ macro_rules! value_or_absent {
     };
 }
 
-/// The request of an API: its key, the type of the answer, its versions.
+/// Declares the request of an API: its key, its response type and its versions.
 macro_rules! request {
     (
         $name:ident $key:literal -> $response:ty,
@@ -135,7 +136,8 @@ macro_rules! response {
     };
 }
 
-/// What `kafka-protocol` wants of a message. In flexible versions its header is one version newer.
+/// Implements the traits that `kafka-protocol` requires of a message. In flexible versions the
+/// header version is one higher.
 macro_rules! message {
     ($name:ident, $lowest:literal, $highest:literal, $flexible:literal, header $header:literal) => {
         impl $name {

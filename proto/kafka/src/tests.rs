@@ -1,4 +1,5 @@
-//! Every message there and back in every version, and bytes as Kafka's own classes write them.
+//! Round-trips every message in every version, and compares bytes with those that Kafka's own
+//! classes write.
 
 use crate::codec::{Malformed, Struct, Value};
 use crate::delete_groups::DeletableGroupResult;
@@ -19,7 +20,7 @@ use proptest::prelude::*;
 use std::fmt::Debug;
 use uuid::Uuid;
 
-/// What values are made of; when it is used up, of zeros.
+/// Random bytes from which values are generated. Yields zeros once exhausted.
 pub struct Noise(std::collections::VecDeque<u8>);
 
 impl Noise {
@@ -34,7 +35,7 @@ impl Noise {
 
 pub type Checked = Result<(), TestCaseError>;
 
-/// A message of noise comes back from its bytes, which are all read and all needed.
+/// Checks that a random message round-trips, and that decoding consumes and needs all of its bytes.
 pub fn check<M>(noise: &[u8]) -> Checked
 where
     M: Struct + Message + Encodable + Decodable + Debug + PartialEq,
@@ -79,8 +80,8 @@ proptest! {
     }
 }
 
-// What no table has yet: the layouts of DescribeTopicPartitions and of the end of Fetch, and a few
-// types.
+// Features that no real table uses yet: the layouts of DescribeTopicPartitions and of Fetch's
+// tagged fields, and a few types.
 
 response!(Paged, 0-0, flexible 0+);
 response!(Tagged, 14-15, flexible 12+);
@@ -135,7 +136,7 @@ fn same<M: Encodable + Decodable + Debug + PartialEq>(message: &M, version: i16,
 
 const ID: Uuid = Uuid::from_u128(0x0102_0304_0506_0708_090a_0b0c_0d0e_0f10);
 
-/// The bytes are those of `kafka-clients` 4.4.0.
+/// The expected bytes come from `kafka-clients` 4.4.0.
 #[test]
 fn bytes_are_kafkas() {
     let commit = |leader_epoch, name, topic_id| OffsetCommitRequest {
@@ -206,7 +207,7 @@ fn bytes_are_kafkas() {
     same(&versions, 5, "0261023102630000000200");
 }
 
-/// As above.
+/// The expected bytes come from `kafka-clients` 4.4.0.
 #[test]
 fn bytes_of_tools_are_kafkas() {
     let result = |group_id, error_code, error_message| DeletableGroupResult {
@@ -250,7 +251,7 @@ fn bytes_of_tools_are_kafkas() {
     );
 }
 
-/// As above.
+/// The expected bytes come from `kafka-clients` 4.4.0.
 #[test]
 fn bytes_of_transactions_are_kafkas() {
     let commit = TxnOffsetCommitRequestPartition {
@@ -311,7 +312,7 @@ fn bytes_of_transactions_are_kafkas() {
     );
 }
 
-/// As above: a struct that may be missing, and tagged fields.
+/// An optional struct and tagged fields. The expected bytes come from `kafka-clients` 4.4.0.
 #[test]
 fn bytes_of_rare_layouts_are_kafkas() {
     let mut paged = Paged::default();
@@ -326,7 +327,7 @@ fn bytes_of_rare_layouts_are_kafkas() {
         cluster: Some(text("c")),
     };
     same(&tagged, 15, "0200020263010d00000003000000000000000400");
-    // What a version lacks is not written, what nobody knows is skipped.
+    // Fields that a version lacks are not written, and unknown tags are skipped.
     let older = Tagged {
         replica: Replica::default(),
         ..tagged
@@ -339,10 +340,11 @@ fn bytes_of_rare_layouts_are_kafkas() {
 #[test]
 fn what_is_no_message_is_refused() {
     let refused = |hex, version| {
-        let error = OffsetFetchRequest::decode(&mut from_hex(hex), version).expect_err("refused");
-        error.downcast::<Malformed>().expect("its reason")
+        let error = OffsetFetchRequest::decode(&mut from_hex(hex), version)
+            .expect_err("a malformed message");
+        error.downcast::<Malformed>().expect("a `Malformed` error")
     };
-    // All topics cannot be asked for before version 2.
+    // A request for all topics needs version 2 or later.
     assert_eq!(refused("000167ffffffff", 1), Malformed::Null);
     assert!(OffsetFetchRequest::decode(&mut from_hex("000167ffffffff"), 2).is_ok());
     assert_eq!(refused("ffffffffffff", 2), Malformed::Null);

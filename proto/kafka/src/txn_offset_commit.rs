@@ -1,4 +1,4 @@
-//! TxnOffsetCommit: version 6 names topics by id (KIP-1319).
+//! TxnOffsetCommit: version 6 identifies topics by ID (KIP-1319).
 
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;

@@ -1,4 +1,4 @@
-//! WriteTxnMarkers: version 2 says of which transaction version a marker is (KIP-1228).
+//! WriteTxnMarkers: version 2 adds the transaction version of each marker (KIP-1228).
 
 use kafka_protocol::messages::WriteTxnMarkersResponse;
 use kafka_protocol::protocol::StrBytes;

@@ -1,34 +1,33 @@
-//! What editors and shells save text in: UTF-8 with a byte-order mark, and UTF-16, are recognised.
-//! All else is taken byte for byte.
+//! Detects the encodings that editors and shells write: UTF-8 with a byte order mark, and UTF-16.
+//! Other input is passed through unchanged.
 
 use crate::TextError;
 use bytes::BytesMut;
 
-/// How the input's bytes are to be read.
+/// The encoding of the input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Encoding {
-    /// UTF-8, or anything else that stays as it is.
+    /// UTF-8, or any other input that is passed through.
     Bytes,
-    /// With the high byte of each unit first, or the low one.
+    /// UTF-16, big-endian if `high_first` is set.
     Utf16 {
         high_first: bool,
     },
     Utf32,
 }
 
-/// What the first bytes of an input tell.
+/// The encoding detected from the first bytes of an input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Start {
     pub encoding: Encoding,
-    /// Of the byte-order mark, which is no text; UTF-16 is likely, and not certain, where there is
-    /// none.
+    /// Length of the byte order mark. Without a mark, UTF-16 is a heuristic guess.
     pub mark_bytes: usize,
 }
 
 const LOW_FIRST: Encoding = Encoding::Utf16 { high_first: false };
 const HIGH_FIRST: Encoding = Encoding::Utf16 { high_first: true };
 
-/// One begins as another does: the longer one stands before it.
+/// Where one mark is a prefix of another, the longer one comes first.
 const MARKS: [(&[u8], Encoding); 5] = [
     (&[0xff, 0xfe, 0, 0], Encoding::Utf32),
     (&[0, 0, 0xfe, 0xff], Encoding::Utf32),
@@ -37,11 +36,11 @@ const MARKS: [(&[u8], Encoding); 5] = [
     (&[0xfe, 0xff], HIGH_FIRST),
 ];
 
-/// So many bytes tell UTF-16 without a mark from others, or as many as there are.
+/// Number of bytes examined to detect UTF-16 without a mark, unless the input is shorter.
 const LIKELY_BYTES: usize = 16;
 
-/// Looks at the first bytes of an input. None while more of them are needed, and so never when they
-/// are all there are.
+/// Detects the encoding from the first bytes of an input. Returns `None` if more bytes are needed,
+/// which never happens if `is_complete` is set.
 pub fn recognise(first: &[u8], is_all: bool) -> Option<Start> {
     let is_begun = |mark: &[u8]| mark.len() > first.len() && mark.starts_with(first);
     if !is_all && MARKS.iter().any(|(mark, _)| is_begun(mark)) {
@@ -67,8 +66,8 @@ pub fn recognise(first: &[u8], is_all: bool) -> Option<Start> {
     }
 }
 
-/// Whether every other byte is a letter of ASCII, and the others are 0. A line that ends at once is
-/// none: whoever types it waits for no more.
+/// Whether the bytes alternate between printable ASCII and 0. An empty first line does not count,
+/// so that interactive input does not block.
 fn looks_like(first: &[u8], encoding: Encoding) -> bool {
     let letters_at = usize::from(encoding == HIGH_FIRST);
     let is_letter = |byte: u8| matches!(byte, b' '..=b'~' | b'\t' | b'\r' | b'\n');
@@ -83,13 +82,13 @@ fn looks_like(first: &[u8], encoding: Encoding) -> bool {
         })
 }
 
-/// Makes UTF-8 of UTF-16 that comes in pieces.
+/// Converts streamed UTF-16 to UTF-8.
 #[derive(Debug)]
 pub struct Utf16 {
     high_first: bool,
-    /// The first byte of a unit whose second has not come yet.
+    /// The first byte of an incomplete code unit.
     byte: Option<u8>,
-    /// The first unit of a character whose second has not come yet.
+    /// The high surrogate of an incomplete character.
     unit: Option<u16>,
 }
 
@@ -105,7 +104,7 @@ impl Utf16 {
     /// Appends the text of `bytes` to `out`.
     ///
     /// # Errors
-    /// When half a character is missing; what comes before it is in `out`.
+    /// Fails on an unpaired surrogate. The text before it is in `out`.
     pub fn decode(&mut self, bytes: &[u8], out: &mut BytesMut) -> Result<(), TextError> {
         for &byte in bytes {
             let Some(first) = self.byte.take() else {
@@ -136,7 +135,7 @@ impl Utf16 {
     }
 
     /// # Errors
-    /// When the input ended within a character.
+    /// Fails if the input ended within a character.
     pub fn finish(&self) -> Result<(), TextError> {
         if self.byte.is_some() || self.unit.is_some() {
             return Err(TextError::IncompleteUtf16);

@@ -1,8 +1,8 @@
-//! The reader for every text file that a person writes: settings, passwords, tokens, PEM, offsets.
+//! Reads text files that users write: settings, passwords, tokens, PEM and offsets.
 //!
 //! It accepts UTF-8 and UTF-16, with or without a byte order mark, and any line ends. For anything
-//! else the error names the cause and the remedy. Trailing blanks are left to each format, because
-//! they are part of a password but not of a PEM line.
+//! else the error names the cause and the remedy. Trailing whitespace is left to each format,
+//! because it is part of a password but not of a PEM line.
 //!
 //! [`encoding`] detects and decodes a stream, and [`properties`] parses Java's format.
 
@@ -20,9 +20,9 @@ const BYTE_ORDER_MARK: char = '\u{feff}';
 /// Why bytes cannot be read as text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TextError {
-    #[error("it is UTF-32; save it as UTF-8")]
+    #[error("the text is UTF-32; save it as UTF-8")]
     Utf32,
-    #[error("it is UTF-16 with half a character missing; save it as UTF-8")]
+    #[error("the text is UTF-16 with an incomplete character; save it as UTF-8")]
     IncompleteUtf16,
     /// Lines count from 1.
     #[error("line {line} is not UTF-8: save the file as UTF-8")]
@@ -40,34 +40,35 @@ impl From<TextError> for io::Error {
 /// Reads and [decodes](decode) a file.
 ///
 /// # Errors
-/// I/O errors, and a [`TextError`] as [`io::ErrorKind::InvalidData`].
+/// Returns an I/O error, or a [`TextError`] as [`io::ErrorKind::InvalidData`].
 pub fn read(path: impl AsRef<Path>) -> io::Result<String> {
     Ok(decode(&std::fs::read(path)?)?)
 }
 
-/// The text, without byte order marks and with `\n` as its line ends.
+/// Decodes the text, removing byte order marks and normalizing line ends to `\n`.
 ///
 /// # Errors
-/// When it is neither UTF-8 nor UTF-16.
+/// Fails if the bytes are neither UTF-8 nor UTF-16.
 pub fn decode(bytes: &[u8]) -> Result<String, TextError> {
     decode_lines(bytes, |line, _| Err(TextError::NotUtf8 { line }))
 }
 
-/// As [`decode`], but a line that is not UTF-8 is Latin-1, the encoding of Java's properties files.
+/// Like [`decode`], but decodes a line that is not UTF-8 as Latin-1, the encoding of Java's
+/// properties files.
 ///
 /// # Errors
-/// When it is UTF-32, incomplete UTF-16, or binary.
+/// Fails if the bytes are UTF-32, incomplete UTF-16 or binary.
 pub fn decode_or_latin1(bytes: &[u8]) -> Result<String, TextError> {
     decode_lines(bytes, |_, line| {
         Ok(line.iter().copied().map(char::from).collect())
     })
 }
 
-/// The first line of the input without its line end, as for a password: blanks are kept. Unless the
-/// input is UTF-16, nothing after that line is waited for.
+/// Reads the first line without its line end but with its whitespace, as needed for a password.
+/// Does not wait for further input unless it is UTF-16.
 ///
 /// # Errors
-/// As [`read`].
+/// See [`read`].
 pub fn first_line(mut input: impl BufRead) -> io::Result<String> {
     let mut bytes = Vec::new();
     input.read_until(b'\n', &mut bytes)?;
@@ -79,8 +80,8 @@ pub fn first_line(mut input: impl BufRead) -> io::Result<String> {
     Ok(text.lines().next().unwrap_or_default().to_owned())
 }
 
-/// PEM as strict parsers expect it: decoded, and without blanks around lines. Anything else, such as
-/// a binary keystore, is returned unchanged.
+/// Returns PEM as strict parsers expect it: decoded, and without whitespace around lines. Other
+/// input, such as a binary keystore, is returned unchanged.
 pub fn normalize_pem(bytes: &[u8]) -> Cow<'_, [u8]> {
     match decode_or_latin1(bytes) {
         Ok(text) if text.contains("-----BEGIN") => {
@@ -119,7 +120,8 @@ fn decode_lines(
 
 /// The bytes after the byte order mark, converted to UTF-8 if they are UTF-16.
 fn without_utf16(bytes: &[u8]) -> Result<Cow<'_, [u8]>, TextError> {
-    let start = recognise(bytes, true).expect("a whole input is always recognised");
+    let start =
+        recognise(bytes, true).expect("the encoding of a complete input is always detected");
     let bytes = &bytes[start.mark_bytes..];
     match start.encoding {
         Encoding::Bytes => Ok(Cow::Borrowed(bytes)),

@@ -1,21 +1,21 @@
-//! Java's format of `.properties` files, read as `java.util.Properties` reads it.
+//! Parses Java `.properties` files as `java.util.Properties` does.
 
 /// One setting of a file. It has no `Debug`, because the value may be a secret.
 pub struct Property {
     pub name: String,
-    /// With its trailing blanks, which Kafka ignores.
+    /// Includes trailing whitespace, which Kafka ignores.
     pub value: String,
-    /// From 1 on.
+    /// Line number, starting at 1.
     pub line: usize,
 }
 
-/// What Java takes for blanks here.
+/// The characters that Java treats as whitespace in this format.
 const BLANKS: [char; 3] = [' ', '\t', '\u{c}'];
 
-/// All settings in their order, those that stand there twice as well.
+/// Returns all settings in file order, including duplicates.
 ///
 /// # Errors
-/// The first escape that stands for no character, with its line.
+/// Describes the first invalid escape, with its line number.
 pub fn parse(text: &str) -> Result<Vec<Property>, String> {
     let mut given = Vec::new();
     for (line, text) in logical_lines(text) {
@@ -30,15 +30,15 @@ pub fn parse(text: &str) -> Result<Vec<Property>, String> {
     Ok(given)
 }
 
-/// Lines without comments and blank ones, each joined with those that continue it, and with the
-/// number of its first from 1 on.
+/// Returns the logical lines, with continuations joined and without comments and blank lines. Each
+/// has the 1-based number of its first physical line.
 fn logical_lines(text: &str) -> Vec<(usize, String)> {
     let mut lines = Vec::new();
     let mut open: Option<(usize, String)> = None;
     for (number, line) in (1..).zip(natural_lines(text)) {
         let line = line.trim_start_matches(BLANKS);
         let (first, mut whole) = open.take().unwrap_or((number, String::new()));
-        // A line that continues another is no comment, whatever it begins with.
+        // A continuation line is never a comment, whatever it starts with.
         if whole.is_empty() && (line.is_empty() || line.starts_with(['#', '!'])) {
             continue;
         }
@@ -56,7 +56,7 @@ fn logical_lines(text: &str) -> Vec<(usize, String)> {
     lines
 }
 
-/// Lines as every system ends them.
+/// Splits at `\n`, `\r` and `\r\n`.
 fn natural_lines(text: &str) -> impl Iterator<Item = &str> {
     let mut rest = Some(text);
     std::iter::from_fn(move || {
@@ -72,8 +72,8 @@ fn natural_lines(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// The name ends at the first `=`, `:` or blank that is not escaped. Blanks around one `=` or `:`
-/// belong to neither.
+/// The name ends at the first unescaped `=`, `:` or whitespace. Whitespace around the separator is
+/// dropped.
 fn split(line: &str) -> (&str, &str) {
     let mut is_escaped = false;
     let end = line.find(|c| {
@@ -88,7 +88,7 @@ fn split(line: &str) -> (&str, &str) {
 }
 
 fn unescape(text: &str) -> Result<String, String> {
-    // Java's characters are units of UTF-16, and one beyond 0xffff is two escapes.
+    // Java strings consist of UTF-16 code units, so a character above 0xffff takes two escapes.
     let mut units = Vec::with_capacity(text.len());
     let mut rest = text.chars();
     while let Some(mut character) = rest.next() {
@@ -109,11 +109,12 @@ fn unescape(text: &str) -> Result<String, String> {
         }
         units.extend_from_slice(character.encode_utf16(&mut [0; 2]));
     }
-    String::from_utf16(&units)
-        .map_err(|_| "an escape beyond \\ud800 is half a character: write both halves".to_owned())
+    String::from_utf16(&units).map_err(|_| {
+        "unpaired surrogate escape (\\ud800 to \\udfff): write both halves of the pair".to_owned()
+    })
 }
 
-/// The four digits that `text` begins with.
+/// Parses the four hexadecimal digits at the start of `text`.
 fn unit(text: &str) -> Result<u16, String> {
     let digits = text
         .get(..4)
@@ -121,7 +122,10 @@ fn unit(text: &str) -> Result<u16, String> {
     let unit = digits.and_then(|digits| u16::from_str_radix(digits, 16).ok());
     unit.ok_or_else(|| {
         let shown: String = text.chars().take(4).collect();
-        format!("\\u{shown} is no character: it takes four digits from 0 to f; a backslash is \\\\")
+        format!(
+            "invalid escape \\u{shown}: expected four hexadecimal digits; write a backslash as \
+             \\\\"
+        )
     })
 }
 
@@ -172,19 +176,19 @@ mod tests {
         for (text, expected) in [
             (
                 "\nlog.dirs=C:\\users\\kafka",
-                "line 2: \\users is no character",
+                "line 2: invalid escape \\users",
             ),
-            ("a=\\u+123", "line 1: \\u+123 is no"),
-            ("a=\\u12", "line 1: \\u12 is no"),
-            ("a=\\u00ü0", "line 1: \\u00ü0 is no"),
-            ("a=\\uD834x", "line 1: an escape beyond \\ud800 is half"),
+            ("a=\\u+123", "line 1: invalid escape \\u+123"),
+            ("a=\\u12", "line 1: invalid escape \\u12:"),
+            ("a=\\u00ü0", "line 1: invalid escape \\u00ü0"),
+            ("a=\\uD834x", "line 1: unpaired surrogate escape"),
         ] {
             let said = parse(text).err().expect(text);
             assert!(said.starts_with(expected), "{said}");
         }
     }
 
-    /// One of the ways in which people and programs write a character.
+    /// One of the ways to write a character in a properties file.
     fn written(character: char, way: u8) -> String {
         let is_special = "=: \t\u{c}\\#!\n\r".contains(character);
         let escapes = |c: char| {
@@ -215,7 +219,7 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever is written comes back, in order and with its line.
+        /// Every setting round-trips, in order and with its line number.
         #[test]
         fn what_is_written_is_read(
             settings in proptest::collection::vec((text(), text(), 0_usize..4, 0_usize..3), 0..6),
@@ -228,7 +232,7 @@ mod tests {
                 let escaped = |text: &[(char, u8)]| {
                     text.iter().map(|(c, way)| written(*c, *way)).collect::<String>()
                 };
-                // It may continue an empty line, and has the number of its own.
+                // A setting that continues an empty line has the number of its own line.
                 let is_below = name.first().is_some_and(|(_, way)| *way == 1);
                 let line = 1 + file.matches('\n').count() + usize::from(is_below);
                 expected.push((line, plain(&name), plain(&value)));
