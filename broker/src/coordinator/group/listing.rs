@@ -1,11 +1,11 @@
-//! DescribeGroups and ListGroups, and how far groups are.
+//! DescribeGroups, ListGroups, and the committed offsets of all groups.
 
 use super::request::{GroupProgress, Listed};
 use super::{Group, GroupShard, classic};
 use kafka_protocol::messages::describe_groups_response::DescribedGroup;
 
 impl GroupShard {
-    /// One group, for DescribeGroups.
+    /// Describes one group for DescribeGroups.
     pub(super) fn describe(&self, id: &str) -> DescribedGroup {
         match self.groups.get(id) {
             Some(Group::Classic(group)) => classic::described(group),
@@ -13,7 +13,8 @@ impl GroupShard {
         }
     }
 
-    /// Groups in one of `states` and of one of `types`, each in lower case; empty lists mean all.
+    /// Lists the groups in one of `states` and of one of `types`, both in lower case. An empty list
+    /// matches all.
     pub(super) fn list(&self, states: &[String], types: &[String]) -> Vec<Listed> {
         let wanted = |list: &[String], value: &str| {
             list.is_empty() || list.iter().any(|l| l.eq_ignore_ascii_case(value))
@@ -33,7 +34,7 @@ impl GroupShard {
         listed
     }
 
-    /// What all groups have committed.
+    /// The committed offsets of all groups.
     pub(super) fn progress(&self) -> Vec<GroupProgress> {
         let groups = self.groups.keys().map(|group| {
             let mut topics: Vec<(String, Vec<(i32, i64)>)> = Vec::new();

@@ -1,4 +1,5 @@
-//! A group with members changes its protocol (KIP-848, `group.consumer.migration.policy`).
+//! Online migration of a non-empty group between protocols (KIP-848,
+//! `group.consumer.migration.policy`).
 
 use super::classic::{self, ClassicGroup};
 use super::consumer::classic::{ConvertedGroup, ConvertedMember, PROTOCOL_TYPE, has_user_data};
@@ -11,11 +12,12 @@ use crate::coordinator::Turn;
 use crate::metadata::changes::Refused;
 use kafka_protocol::error::ResponseError;
 
-/// The consumer group a classic group with members becomes. The classic one is left as it is.
+/// Builds a consumer group from a non-empty classic group, which is left unchanged.
 ///
 /// # Errors
-/// `GROUP_ID_NOT_FOUND`, as in Kafka, when the policy forbids it, the members are not consumers or
-/// have an assignor that the consumer protocol cannot stand in for, or there are too many of them.
+/// `GROUP_ID_NOT_FOUND`, as in Kafka, if the policy forbids the upgrade, the members are not
+/// consumers, they use an assignor that the consumer protocol cannot replace, or there are too many
+/// of them.
 pub fn upgraded(
     classic: &ClassicGroup,
     cx: Context<'_>,
@@ -46,7 +48,7 @@ pub fn upgraded(
         .values()
         .any(|m| has_user_data(&m.assignment))
     {
-        // Nobody would hand it out any more.
+        // A consumer group could not distribute the user data.
         return Err(cannot(
             "an unsupported custom assignor is in use. Please refer to the documentation or switch \
              to a default assignor before re-attempting the upgrade",
@@ -70,7 +72,8 @@ pub fn upgraded(
         .map_err(|_| cannot("the embedded consumer protocol is malformed"))
 }
 
-/// Lets the members of a classic group go that is one no more: those that wait are to join again.
+/// Shuts down a classic group that has been upgraded. Members with parked requests are asked to
+/// rejoin.
 pub fn dismiss(ctx: &mut Ctx<'_>, group: &mut ClassicGroup) {
     classic::answer_joins(ctx, group, ResponseError::RebalanceInProgress);
     classic::answer_syncs(ctx, group, Some(ResponseError::RebalanceInProgress));
@@ -87,7 +90,8 @@ pub fn dismiss(ctx: &mut Ctx<'_>, group: &mut ClassicGroup) {
     ctx.timers.cancel(&Timer::Sync { group });
 }
 
-/// The classic group that a consumer group becomes; `None` when its members share no protocol.
+/// Builds a classic group from a consumer group. Returns `None` if the members have no protocol in
+/// common.
 pub fn downgraded(group: &ConsumerGroup, turn: &Turn) -> Option<StoredGroup> {
     let ConvertedGroup {
         generation,

@@ -1,5 +1,5 @@
-//! Committed offsets of a shard's groups, and those of open transactions. Both group protocols
-//! share it. Nothing here writes or decides who may commit: that is `commits`.
+//! The committed offsets of a shard's groups, and the pending offsets of open transactions, for
+//! both group protocols. Validating commits and writing records is done in `commits`.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -9,12 +9,12 @@ pub struct Committed {
     pub offset: i64,
     pub leader_epoch: Option<i32>,
     pub metadata: Box<str>,
-    /// When it was committed, in milliseconds since 1970.
+    /// The commit time in milliseconds since the Unix epoch.
     pub commit_ms: i64,
-    /// Asked for by old clients: when to forget it.
+    /// The expiry time, which old clients may request.
     pub expire_ms: Option<i64>,
-    /// Place among the records of the partition: of a transaction's commit and a plain one, the
-    /// later *record* counts, whenever the transaction ends.
+    /// The position among the partition's records. Between a transactional and a plain commit, the
+    /// later *record* wins, regardless of when the transaction ends.
     pub order: u64,
 }
 
@@ -89,13 +89,13 @@ impl Offsets {
         self.next_order
     }
 
-    /// Takes over a commit that belongs to no transaction.
+    /// Applies a non-transactional commit.
     pub fn commit(&mut self, group: &str, topic: &str, partition: i32, mut value: Committed) {
         value.order = self.order();
         self.committed.put(group, topic, partition, value);
     }
 
-    /// Takes over a commit that becomes visible when the producer's transaction commits.
+    /// Applies a commit that becomes visible when the producer's transaction commits.
     pub fn commit_pending(
         &mut self,
         producer_id: i64,
@@ -113,13 +113,13 @@ impl Offsets {
             .insert(producer_id);
     }
 
-    /// Ends a producer's transaction. A pending offset that a later plain commit has overtaken
-    /// stays behind.
+    /// Ends a producer's transaction. A pending offset is discarded if a later plain commit has
+    /// superseded it.
     pub fn end_transaction(&mut self, producer_id: i64, commit: bool) {
         let Some(pending) = self.pending.remove(&producer_id) else {
             return;
         };
-        // Also where a tombstone has taken the offset itself.
+        // Also covers groups whose pending offset was removed by a tombstone.
         self.open.retain(|_, producers| {
             producers.remove(&producer_id);
             !producers.is_empty()
@@ -139,7 +139,8 @@ impl Offsets {
         }
     }
 
-    /// Takes over a tombstone: forgets the committed offset and every pending one of this place.
+    /// Applies a tombstone, which removes the partition's committed offset and all its pending
+    /// offsets.
     pub fn remove(&mut self, group: &str, topic: &str, partition: i32) {
         self.committed.remove(group, topic, partition);
         for producer in self.open.get(group).into_iter().flatten() {
@@ -153,7 +154,7 @@ impl Offsets {
         self.committed.get(group, topic, partition)
     }
 
-    /// Whether an open transaction has an offset for this place.
+    /// Whether an open transaction has an offset for this partition.
     pub fn is_pending(&self, group: &str, topic: &str, partition: i32) -> bool {
         self.open.get(group).into_iter().flatten().any(|producer| {
             self.pending
@@ -172,7 +173,7 @@ impl Offsets {
         self.committed.places(group)
     }
 
-    /// Every place of a group with a committed or pending offset, once.
+    /// The distinct partitions for which a group has a committed or pending offset.
     pub fn places(&self, group: &str) -> Vec<(String, i32)> {
         let mut places: Vec<(String, i32)> = self
             .committed
@@ -203,7 +204,7 @@ impl Offsets {
             .collect()
     }
 
-    /// How many offsets are committed.
+    /// The number of committed offsets.
     pub fn len(&self) -> usize {
         let topics = self.committed.0.values().flat_map(BTreeMap::values);
         topics.map(BTreeMap::len).sum()

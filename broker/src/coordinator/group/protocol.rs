@@ -1,7 +1,7 @@
-//! What the shard asks of a group, whatever its protocol.
+//! The interface between the shard and a group of any protocol.
 //!
-//! A further protocol is a folder beside the others with an implementation of [`Protocol`], a
-//! variant of [`Group`], and requests of its own.
+//! To add a protocol, add a sibling module with an implementation of [`Protocol`], a variant of
+//! [`Group`], and its requests.
 
 use super::classic::ClassicGroup;
 use super::consumer::group::ConsumerGroup;
@@ -23,7 +23,7 @@ pub enum Group {
 }
 
 impl Group {
-    /// Whether a group of another protocol may take its name.
+    /// Whether a group of another protocol may replace this one.
     pub fn gives_way(&self) -> bool {
         self.is_empty() && self.has_offsets()
     }
@@ -42,33 +42,33 @@ impl Deref for Group {
     }
 }
 
-/// What all groups have in common.
+/// The operations that all groups support.
 pub trait Protocol {
-    /// Kafka's name of the protocol, in lower case.
+    /// The group type in Kafka, in lower case.
     fn kind(&self) -> &'static str;
 
-    /// What the group is used for, as ListGroups tells it.
+    /// The protocol type that ListGroups reports.
     fn protocol_type(&self) -> &str;
 
-    /// Kafka's name of the group's state.
+    /// The name of the group's state in Kafka.
     fn state_name(&self) -> &'static str;
 
-    /// Whether it has no members: then it may be deleted, and its offsets too.
+    /// Whether the group has no members, so that it and its offsets may be deleted.
     fn is_empty(&self) -> bool;
 
     /// Whether offsets of the topic may be in use.
     fn is_subscribed(&self, topic: &str) -> bool;
 
-    /// Whether offsets are committed to it. One that has its progress elsewhere does not end with
-    /// the last of them.
+    /// Whether the group uses committed offsets. A group that stores its progress elsewhere is not
+    /// deleted when its last offset expires.
     fn has_offsets(&self) -> bool {
         true
     }
 
-    /// Whether offsets may be committed now; `transactional` for TxnOffsetCommit.
+    /// Validates an offset commit. `transactional` is set for TxnOffsetCommit.
     ///
     /// # Errors
-    /// What the member is to be told.
+    /// Returns the error code for the response.
     fn check_commit(
         &self,
         turn: &Turn,
@@ -76,30 +76,31 @@ pub trait Protocol {
         transactional: bool,
     ) -> Result<(), ResponseError>;
 
-    /// Whether a member may fetch offsets.
+    /// Validates an offset fetch by a member.
     ///
     /// # Errors
-    /// What it is to be told.
+    /// Returns the error code for the response.
     fn check_fetch(&self, _member_id: &str, _epoch: i32) -> Result<(), ResponseError> {
         Ok(())
     }
 
-    /// Whether it is known which offsets are in use, so that the others can be deleted.
+    /// Whether the subscriptions are known, so that the offsets of other topics can be deleted.
     fn tells_subscriptions(&self) -> bool {
         true
     }
 
-    /// From when on the retention of an offset counts (KIP-211); `None`: it does not count now.
+    /// The time from which an offset's retention is measured (KIP-211), or `None` if it cannot
+    /// expire now.
     fn ages_from(&self, offset: &Committed) -> Option<i64>;
 
-    /// When some member has to have done something, where the group knows that by itself.
+    /// The earliest member deadline, for groups that track their own deadlines.
     fn next_deadline(&self) -> Option<i64> {
         None
     }
 
-    /// Timers that are of no use without the group.
+    /// The timers to cancel when the group is removed.
     fn timers(&self, id: &str) -> Vec<Timer>;
 
-    /// What makes a replay forget the group, if the log knows it.
+    /// The tombstones that remove the group's records from the log, if it has any.
     fn tombstones(&self, id: &str) -> Vec<NewRecord>;
 }

@@ -1,10 +1,10 @@
 //! Records of `__consumer_offsets`, in Kafka's formats (`OffsetCommitKey`, `OffsetCommitValue`,
-//! `GroupMetadataKey`, `GroupMetadataValue` of Kafka's group coordinator).
+//! `GroupMetadataKey` and `GroupMetadataValue` of Kafka's group coordinator).
 //!
-//! A key begins with its version, which tells its kind: 0 and 1 an offset commit, 2 a classic
-//! group. Versions from 3 on belong to KIP-848. Values are written in version 3 (1 for a commit
-//! with an expiry time of its own) and read in all versions, the flexible version 4 with its tagged
-//! fields included.
+//! A key begins with its version, which determines its type: 0 and 1 for an offset commit, 2 for a
+//! classic group. Versions from 3 on belong to KIP-848. Values are written in version 3 (version 1
+//! for a commit with its own expiry time) and are read in all versions, including the flexible
+//! version 4 with tagged fields.
 
 use super::offsets::Committed;
 use crate::coordinator::{Malformed, NewRecord, Reader, Writer};
@@ -12,11 +12,11 @@ use bytes::Bytes;
 
 const KEY_OFFSET_COMMIT: i16 = 1;
 const KEY_GROUP: i16 = 2;
-/// Newest value versions that can be read.
+/// The newest value version that can be read.
 const VALUE_MAX: i16 = 4;
 const FLEXIBLE: i16 = 4;
 
-/// What a key names.
+/// A decoded record key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Key {
     OffsetCommit {
@@ -27,14 +27,14 @@ pub enum Key {
     Group {
         group: String,
     },
-    /// A kind that this module does not know; its version.
+    /// The version of a key type that this module does not handle.
     Other(i16),
 }
 
-/// Reads a key.
+/// Decodes a key.
 ///
 /// # Errors
-/// When it is cut or not UTF-8.
+/// Fails if the key is truncated or not UTF-8.
 pub fn read_key(bytes: &[u8]) -> Result<Key, Malformed> {
     let mut reader = Reader::new(bytes);
     match reader.i16()? {
@@ -56,7 +56,7 @@ fn offset_commit_key(group: &str, topic: &str, partition: i32) -> Bytes {
     key.finish()
 }
 
-/// A committed offset.
+/// The record of a committed offset.
 pub fn offset_commit(group: &str, topic: &str, partition: i32, value: &Committed) -> NewRecord {
     NewRecord {
         key: offset_commit_key(group, topic, partition),
@@ -64,7 +64,7 @@ pub fn offset_commit(group: &str, topic: &str, partition: i32, value: &Committed
     }
 }
 
-/// Forgets a committed offset.
+/// The tombstone of a committed offset.
 pub fn offset_tombstone(group: &str, topic: &str, partition: i32) -> NewRecord {
     NewRecord {
         key: offset_commit_key(group, topic, partition),
@@ -87,10 +87,10 @@ fn write_committed(value: &Committed) -> Bytes {
     writer.finish()
 }
 
-/// Reads the value of an offset commit.
+/// Decodes the value of an offset commit.
 ///
 /// # Errors
-/// When it is cut, or of a version that is not known.
+/// Fails if the value is truncated or has an unknown version.
 pub fn read_committed(bytes: &[u8]) -> Result<Committed, Malformed> {
     let mut reader = Reader::new(bytes);
     let version = value_version(&mut reader)?;
@@ -115,7 +115,7 @@ fn value_version(reader: &mut Reader<'_>) -> Result<i16, Malformed> {
     if (0..=VALUE_MAX).contains(&version) {
         Ok(version)
     } else {
-        Err(Malformed("a value of an unknown version"))
+        Err(Malformed("unknown value version"))
     }
 }
 
@@ -126,7 +126,7 @@ pub struct StoredGroup {
     pub generation: i32,
     pub protocol: Option<String>,
     pub leader: Option<String>,
-    /// When the group came into its state; `None` in values of old versions.
+    /// When the group entered its state; `None` in old value versions.
     pub state_ms: Option<i64>,
     pub members: Vec<StoredMember>,
 }
@@ -140,7 +140,7 @@ pub struct StoredMember {
     pub client_host: String,
     pub rebalance_timeout_ms: i32,
     pub session_timeout_ms: i32,
-    /// What it subscribes to, as it said itself.
+    /// The subscription, as the member sent it.
     pub subscription: Bytes,
     pub assignment: Bytes,
 }
@@ -151,7 +151,7 @@ fn group_key(group: &str) -> Bytes {
     key.finish()
 }
 
-/// A classic group's generation.
+/// The record of a classic group's generation.
 pub fn group(group: &str, value: &StoredGroup) -> NewRecord {
     let mut writer = Writer::versioned(3);
     writer
@@ -177,7 +177,7 @@ pub fn group(group: &str, value: &StoredGroup) -> NewRecord {
     }
 }
 
-/// Forgets a classic group.
+/// The tombstone of a classic group.
 pub fn group_tombstone(group: &str) -> NewRecord {
     NewRecord {
         key: group_key(group),
@@ -185,10 +185,10 @@ pub fn group_tombstone(group: &str) -> NewRecord {
     }
 }
 
-/// Reads the value of a classic group.
+/// Decodes the value of a classic group.
 ///
 /// # Errors
-/// As for [`read_committed`].
+/// See [`read_committed`].
 pub fn read_group(bytes: &[u8]) -> Result<StoredGroup, Malformed> {
     let mut reader = Reader::new(bytes);
     let version = value_version(&mut reader)?;
@@ -231,7 +231,7 @@ fn read_member(reader: &mut Reader<'_>, version: i16) -> Result<StoredMember, Ma
         instance_id,
         client_id,
         client_host,
-        // As in Kafka, values without one are from times when it was the session timeout.
+        // As in Kafka, old versions without a rebalance timeout use the session timeout.
         rebalance_timeout_ms: if rebalance_timeout_ms < 0 {
             session_timeout_ms
         } else {
@@ -284,7 +284,7 @@ mod tests {
         ) {
             let value = Committed {
                 offset,
-                // The version with an expiry time has no place for the epoch.
+                // The version with an expiry time has no leader epoch field.
                 leader_epoch: epoch.filter(|_| expire.is_none()),
                 metadata: metadata.into(),
                 commit_ms,
@@ -323,7 +323,8 @@ mod tests {
         }
     }
 
-    /// Bytes as Kafka's generated classes write them, made by hand from its message definitions.
+    /// The expected bytes are derived from Kafka's message definitions, as its generated classes
+    /// write them.
     #[test]
     fn the_layout_is_kafkas() {
         let value = Committed {

@@ -1,4 +1,4 @@
-//! What is asked of a group shard, and answered.
+//! The requests and responses of a group shard.
 
 use super::commits::FetchedTopic;
 use super::consumer::heartbeat::Heartbeat;
@@ -22,9 +22,9 @@ use uuid::Uuid;
 #[derive(Debug, Clone, Default)]
 pub struct JoinRequest {
     pub group: String,
-    /// Empty: a new member.
+    /// Empty for a new member.
     pub member_id: String,
-    /// The id it gets if it is new; made by the caller, since it is random.
+    /// The id to assign to a new member. The caller generates it, because it is random.
     pub new_member_id: String,
     pub instance_id: Option<String>,
     pub client_id: String,
@@ -46,11 +46,11 @@ pub struct SyncRequest {
     pub generation: i32,
     pub protocol_type: Option<String>,
     pub protocol: Option<String>,
-    /// Of every member, from the leader only.
+    /// The assignment of every member; only the leader sends these.
     pub assignments: Vec<(String, Bytes)>,
 }
 
-/// Whom LeaveGroup removes.
+/// A member that LeaveGroup removes.
 #[derive(Debug, Clone, Default)]
 pub struct Leaving {
     pub member_id: String,
@@ -66,38 +66,38 @@ pub struct CommitOffset {
     pub metadata: String,
 }
 
-/// An OffsetCommit of partitions that exist.
+/// An OffsetCommit for partitions that exist.
 #[derive(Debug, Clone, Default)]
 pub struct CommitRequest {
     pub group: String,
     pub member_id: String,
     pub instance_id: Option<String>,
-    /// Generation, or member epoch; below 0 for those that are no members.
+    /// The generation or member epoch; negative for clients that are not members.
     pub generation: i32,
     pub version: i16,
-    /// Asked for by old clients.
+    /// The retention time, which old clients may request.
     pub retention_ms: Option<i64>,
     pub topics: Vec<(String, Vec<CommitOffset>)>,
 }
 
-/// A TxnOffsetCommit of partitions that exist.
+/// A TxnOffsetCommit for partitions that exist.
 #[derive(Debug, Clone, Default)]
 pub struct TxnCommitRequest {
     pub commit: CommitRequest,
-    /// Id and epoch.
+    /// The producer id and epoch.
     pub producer: (i64, i16),
     pub confirmed: Confirmed,
 }
 
-/// Whether the transaction's coordinator knows that the transaction is under way.
+/// Whether the transaction coordinator has confirmed that the transaction is ongoing.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Confirmed {
     #[default]
     No,
-    /// Yes, and [`Answer::AskCoordinator`] said this before it was asked: another number since
-    /// means that the transaction has ended.
+    /// Confirmed. `marks` is the value that [`GroupResponse::VerifyTransaction`] returned before
+    /// the verification; if it has changed since, the transaction has ended.
     At { marks: u64 },
-    /// Yes, and the next transaction will have another epoch (transaction version 2).
+    /// Confirmed, and the next transaction will have a different epoch (transaction version 2).
     ForEpoch,
 }
 
@@ -107,9 +107,9 @@ pub struct FetchRequest {
     pub group: String,
     /// Set by members of consumer and streams groups.
     pub member: Option<(String, i32)>,
-    /// `None`: all.
+    /// `None` for all topics.
     pub topics: Option<Vec<(String, Vec<i32>)>>,
-    /// Offsets that an open transaction may still change are not told.
+    /// Withholds offsets that an open transaction may still change.
     pub require_stable: bool,
 }
 
@@ -151,17 +151,17 @@ pub enum Request {
         topics: Vec<(String, Vec<i32>)>,
     },
     Describe(Vec<String>),
-    /// Empty lists: all. In lower case.
+    /// Filters in lower case; an empty list matches all.
     List {
         states: Vec<String>,
         types: Vec<String>,
     },
     DeleteGroups(Vec<String>),
-    /// What every group has committed.
+    /// The committed offsets of every group.
     Progress,
 }
 
-/// What a group has committed.
+/// The committed offsets of a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupProgress {
     pub group: String,
@@ -169,7 +169,7 @@ pub struct GroupProgress {
     pub topics: Vec<(String, Vec<(i32, i64)>)>,
 }
 
-/// A group as ListGroups tells of it.
+/// A group as ListGroups reports it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listed {
     pub id: String,
@@ -178,15 +178,16 @@ pub struct Listed {
     pub kind: &'static str,
 }
 
-/// Done, or why not.
+/// Success or an error code.
 pub type Outcome = Result<(), ResponseError>;
-/// Of each partition, by topic.
+/// The outcome for each partition, by topic.
 pub type Outcomes = Vec<(String, Vec<(i32, Outcome)>)>;
 
-/// What a group shard answers.
+/// A response from a group shard.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Answer {
-    /// Ask the transaction's coordinator first, then again with this.
+    /// The caller must verify the transaction with its coordinator, then repeat the request with
+    /// `marks`.
     AskCoordinator {
         marks: u64,
     },
@@ -200,9 +201,9 @@ pub enum Answer {
     ShareDescribed(Result<DescribedShare, Refused>),
     ShareTopics(Result<BTreeMap<Uuid, UsedTopic>, Refused>),
     Done(Outcome),
-    /// One result for each member, or group, asked for.
+    /// One result for each requested member or group.
     Left(Vec<Outcome>),
-    /// The result of each partition, or of all.
+    /// The result for each partition, or an error for the whole request.
     Committed(Result<Outcomes, ResponseError>),
     Fetched(Result<Vec<FetchedTopic>, ResponseError>),
     Described(Vec<DescribedGroup>),

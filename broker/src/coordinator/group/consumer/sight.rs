@@ -1,11 +1,11 @@
-//! Which topics a member may know of.
+//! Which topics a member is authorized to see.
 
 use crate::security::{AccessControl, Operation, Principal, Resource};
 use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// By default all.
+/// The topics that a member may describe. The default allows all topics.
 #[derive(Clone, Default)]
 pub struct Sight(Option<Member>);
 
@@ -42,7 +42,7 @@ impl Sight {
     }
 }
 
-/// Of the same member by the same address.
+/// Equal if the principal and the address are the same.
 impl PartialEq for Sight {
     fn eq(&self, other: &Sight) -> bool {
         let who = |sight: &Sight| {
@@ -58,8 +58,8 @@ impl Eq for Sight {}
 impl fmt::Debug for Sight {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
-            None => f.write_str("Sight of all"),
-            Some(member) => write!(f, "Sight of {}", member.principal),
+            None => f.write_str("Visibility(all topics)"),
+            Some(member) => write!(f, "Visibility({})", member.principal),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What a group is subscribed to: topics by name, patterns, and how a change of them is noticed.
+//! A group's subscriptions by topic name and by pattern, and the detection of changes to them.
 
 use super::group::ConsumerGroup;
 use super::records::{Change, GroupMetadata, ResolvedRegex};
@@ -12,14 +12,14 @@ use kafka_protocol::error::ResponseError;
 use regex::Regex;
 use std::collections::BTreeSet;
 
-/// Compiles a pattern of RE2's syntax (RE2/J in Kafka). Matching takes time linear in the name.
+/// Compiles a pattern in RE2 syntax (RE2/J in Kafka). Matching takes time linear in the length of
+/// the name.
 ///
 /// # Errors
 /// `INVALID_REGULAR_EXPRESSION`.
 pub fn compile(pattern: &str) -> Result<Regex, Refused> {
     let invalid = |e: &dyn std::fmt::Display| {
-        // The parser's messages show the pattern over several lines; the last one says what is
-        // wrong.
+        // The parser's message shows the pattern over several lines; the last line has the reason.
         let text = e.to_string();
         let reason = text.lines().last().unwrap_or_default().trim().to_owned();
         Refused::new(
@@ -32,8 +32,8 @@ pub fn compile(pattern: &str) -> Result<Regex, Refused> {
     re2::compile(pattern, Names::Ascii).map_err(|e| invalid(&e))
 }
 
-/// The topics whose names match and that all of these members may know of. Internal topics never
-/// do: reading one's own commits has no end.
+/// The topics that match the pattern and that all of these members may describe. Internal topics
+/// never match, because consuming one's own commits would never end.
 fn resolve(regex: &Regex, sights: &[&Sight], turn: &Turn) -> ResolvedRegex {
     ResolvedRegex {
         topics: turn
@@ -49,10 +49,11 @@ fn resolve(regex: &Regex, sights: &[&Sight], turn: &Turn) -> ResolvedRegex {
     }
 }
 
-/// Changes whenever one of the topics appears, goes, is made anew or grows; 0 when none exists.
+/// A hash that changes whenever one of the topics is created, deleted, recreated or gains
+/// partitions. It is 0 if none of them exists.
 ///
-/// Kafka mixes the partitions' racks in as well; our assignors do not look at racks, so a rebalance
-/// for their sake would change nothing.
+/// Kafka also hashes the partitions' racks. Tidelog's assignors ignore racks, so a rebalance for a
+/// rack change would have no effect.
 pub fn metadata_hash<'a>(
     topics: impl IntoIterator<Item = &'a String>,
     image: &MetadataImage,
@@ -76,8 +77,8 @@ pub fn metadata_hash<'a>(
 }
 
 impl ConsumerGroup {
-    /// Notes which topics a member may know of. Where that or its subscription is new, the patterns
-    /// have to be resolved again.
+    /// Records which topics a member may describe. If that or its subscription has changed, the
+    /// patterns must be resolved again.
     pub(super) fn look(&mut self, id: &str, sight: &Sight, subscription_changed: bool) {
         if !sight.is_limited() {
             return;
@@ -88,8 +89,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// Resolves every pattern in use, and forgets those nobody uses any more. Known ones are
-    /// resolved again only when the metadata has changed.
+    /// Resolves every pattern in use, and removes unused ones. A known pattern is resolved again
+    /// only after a metadata change.
     pub(super) fn update_patterns(&mut self, turn: &Turn, changes: &mut Vec<Change>) {
         let used: BTreeSet<String> = self
             .members
@@ -112,7 +113,8 @@ impl ConsumerGroup {
             if known.is_some() && !metadata_changed {
                 continue;
             }
-            // It was compiled when its member came; only a lower bound of a newer build refuses it.
+            // The pattern compiled when its member joined; it can fail now only if a newer version
+            // has a lower limit.
             let Ok(compiled) = compile(&pattern) else {
                 continue;
             };
@@ -126,7 +128,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Raises the group epoch if `needed`, or if the topics subscribed to have changed.
+    /// Increments the group epoch if `needed`, or if the subscribed topics have changed.
     pub(super) fn update_epoch(&mut self, turn: &Turn, needed: bool, changes: &mut Vec<Change>) {
         let metadata_changed = self.checked_index != Some(turn.image.applied_index);
         self.checked_index = Some(turn.image.applied_index);

@@ -1,4 +1,4 @@
-//! Making the target assignment.
+//! Computes the target assignment.
 
 use super::assignor::{Assignor, GroupSpec, MemberSpec};
 use super::group::ConsumerGroup;
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 impl ConsumerGroup {
-    /// The assignor most members ask for, or the default.
+    /// The assignor that most members request, or the default.
     pub fn assignor(&self, assignors: &[Assignor]) -> Assignor {
         let mut votes: BTreeMap<Assignor, usize> = BTreeMap::new();
         for member in self.members.values() {
@@ -27,14 +27,14 @@ impl ConsumerGroup {
             .unwrap_or(Assignor::Uniform)
     }
 
-    /// Whether there is something to assign, and the last time is long enough ago.
+    /// Whether the target assignment is out of date and the assignment interval has elapsed.
     pub(super) fn is_target_due(&self, cx: Context<'_>) -> bool {
         let interval = i64::from(cx.settings.assignment_interval_ms);
         let is_old = |at: i64| cx.turn.clock_ms - at >= interval;
         self.epoch > self.target_epoch && self.assigned_ms.is_none_or(is_old)
     }
 
-    /// Brings the target assignment to the group's epoch; only what has changed is written.
+    /// Computes the target assignment for the group epoch. Only the changes are written.
     pub(super) fn make_target(&mut self, cx: Context<'_>, changes: &mut Vec<Change>) {
         let assignor = self.assignor(&cx.settings.assignors);
         let target = assignor.assign(&self.spec(&cx.turn.image));
@@ -53,7 +53,7 @@ impl ConsumerGroup {
         let mut members = BTreeMap::new();
         for (id, member) in &self.members {
             let names: BTreeSet<&String> = self.topics_of(member).collect();
-            // Most groups' members are all subscribed alike: they share one set.
+            // In most groups all members have the same subscription, so they share one set.
             let ids = match &last {
                 Some((before, ids)) if *before == names => ids.clone(),
                 _ => {

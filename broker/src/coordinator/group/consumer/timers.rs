@@ -1,31 +1,34 @@
-//! Deadlines of members, by the monotonic clock. They are not durable: a new coordinator begins
-//! them anew, as members cannot have reached it before.
+//! Member deadlines, on the monotonic clock. They are not durable: a new coordinator restarts them,
+//! because members could not reach it earlier.
 
 use super::group::ConsumerGroup;
 use super::member::{Member, MemberState};
 use super::settings::ConsumerGroupSettings;
 
-/// Of one member, in milliseconds of the clock that never goes back.
+/// The deadlines of one member, in milliseconds on the monotonic clock.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Timers {
-    /// Its next heartbeat is due.
+    /// The deadline for the next heartbeat.
     pub session: Option<i64>,
-    /// It has to have given up its partitions.
+    /// The deadline for revoking partitions.
     pub rebalance: Option<i64>,
-    /// Of a member of the classic protocol: it has to have joined again.
+    /// The deadline for a classic member to rejoin.
     pub join: Option<i64>,
-    /// Of a member of the classic protocol: it has to have fetched its assignment.
+    /// The deadline for a classic member to fetch its assignment.
     pub sync: Option<i64>,
 }
 
 impl Timers {
-    /// The first of them and what it means.
+    /// The earliest deadline, and the reason for removal if it passes.
     fn first(&self) -> Option<(i64, &'static str)> {
         [
-            (self.session, "its session expired"),
-            (self.rebalance, "it did not give up its partitions in time"),
-            (self.join, "it did not join again in time"),
-            (self.sync, "it did not fetch its assignment in time"),
+            (self.session, "session timeout expired"),
+            (
+                self.rebalance,
+                "did not revoke its partitions within the rebalance timeout",
+            ),
+            (self.join, "did not rejoin within the rebalance timeout"),
+            (self.sync, "did not sync within the rebalance timeout"),
         ]
         .into_iter()
         .filter_map(|(deadline, why)| Some((deadline?, why)))
@@ -34,7 +37,7 @@ impl Timers {
 }
 
 impl ConsumerGroup {
-    /// When the first timer runs out.
+    /// The earliest deadline of any member.
     pub fn next_deadline(&self) -> Option<i64> {
         self.timers
             .values()
@@ -43,7 +46,7 @@ impl ConsumerGroup {
             .min()
     }
 
-    /// Members whose time is up at `clock_ms`, and why.
+    /// The members whose deadlines have passed at `clock_ms`, with the reasons.
     pub fn expired(&self, clock_ms: i64) -> Vec<(String, &'static str)> {
         self.timers
             .iter()
@@ -53,7 +56,7 @@ impl ConsumerGroup {
             .collect()
     }
 
-    /// Begins the timers of all members, after a replay.
+    /// Starts the timers of all members after a replay.
     pub fn start_timers(&mut self, clock_ms: i64, settings: &ConsumerGroupSettings) {
         for (id, member) in &self.members {
             let timers = self.timers.entry(id.clone()).or_default();
@@ -74,7 +77,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// After the member's assignment has changed.
+    /// Restarts the rebalance timer after the member's assignment has changed.
     pub(super) fn renew_rebalance(&mut self, id: &str, clock_ms: i64) {
         if let Some(member) = self.members.get(id) {
             let deadline = rebalance_deadline(member, clock_ms);
@@ -88,7 +91,7 @@ fn session_timeout(member: &Member, settings: &ConsumerGroupSettings) -> i64 {
     i64::from(own.map_or(settings.session_timeout_ms, |c| c.session_timeout_ms))
 }
 
-/// Members of the classic protocol have the timers `join` and `sync` instead.
+/// Classic members use the `join` and `sync` timers instead.
 fn rebalance_deadline(member: &Member, clock_ms: i64) -> Option<i64> {
     let revoking = member.current.state == MemberState::UnrevokedPartitions;
     (revoking && member.metadata.classic.is_none())

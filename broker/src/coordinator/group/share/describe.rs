@@ -1,4 +1,4 @@
-//! What ShareGroupDescribe tells of a group.
+//! ShareGroupDescribe.
 
 use super::assignor;
 use super::group::ShareGroup;
@@ -32,7 +32,7 @@ fn describe_member(id: &str, member: &Member, image: &MetadataImage) -> Describe
     let metadata = &member.metadata;
     let names = metadata.topics.iter().map(|topic| TopicName(text(topic)));
     let assigned = member.current.partitions.iter();
-    // Topics that are gone are left out, as their names are.
+    // Deleted topics are omitted, because their names are no longer known.
     let assigned = assigned.filter_map(|(id, partitions)| {
         let topic = image.topic_by_id(*id)?;
         Some(

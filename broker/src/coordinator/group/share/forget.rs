@@ -1,7 +1,8 @@
-//! Forgetting what a group has done in its topics.
+//! Deletes a share group's state in its topics.
 //!
-//! The coordinator notes first what is to be forgotten, then the leaders of the partitions do it,
-//! and then it is off the coordinator's list. So a repeated call finishes what was begun.
+//! The coordinator first marks the topics as being deleted, then the partition leaders delete their
+//! state, and finally the coordinator removes the topics from its list. A repeated call therefore
+//! completes an interrupted one.
 
 use super::leaders;
 use super::remote::ask_here;
@@ -14,11 +15,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// Has `group` forget what it has done in `topics`, or in all that it uses: the outcome of each.
-/// Those that it does not use are left out.
+/// Deletes the state of `group` in `topics`, or in all topics that it uses, and returns the outcome
+/// for each. Topics that the group does not use are omitted.
 ///
 /// # Errors
-/// `GROUP_ID_NOT_FOUND`, `NON_EMPTY_GROUP`, or that this broker is not the coordinator.
+/// `GROUP_ID_NOT_FOUND`, `NON_EMPTY_GROUP`, or an error if this broker is not the coordinator.
 pub async fn forget(
     broker: &Arc<Broker>,
     group: &str,
@@ -29,7 +30,7 @@ pub async fn forget(
     let mut places = Vec::new();
     let mut partitions = Vec::new();
     for id in topics.keys() {
-        // One that is gone has taken all along.
+        // The state of a deleted topic was deleted with it.
         let Some(topic) = image.topic_by_id(*id) else {
             continue;
         };

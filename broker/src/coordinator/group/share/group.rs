@@ -1,5 +1,5 @@
-//! A share group's state. It changes by [`ShareGroup::apply`] only, with the records that are
-//! written, so that a replay builds the same.
+//! The state of a share group. It changes only through [`ShareGroup::apply`], with the same records
+//! that are written to the log, so that a replay builds the same state.
 
 use super::member::Member;
 use super::records::{Change, GroupMetadata};
@@ -11,28 +11,28 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A share group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ShareGroup {
-    /// Goes up with every change that needs a new target assignment.
+    /// Incremented by every change that requires a new target assignment.
     pub(super) epoch: i32,
     /// See [`crate::coordinator::group::consumer::subscription::metadata_hash`].
     pub(super) metadata_hash: i64,
     pub(super) members: BTreeMap<String, Member>,
-    /// The group epoch the target assignment was made for.
+    /// The group epoch that the target assignment was computed for.
     pub(super) target_epoch: i32,
     pub(super) target: BTreeMap<String, Partitions>,
     pub(super) topics: UsedTopics,
 
     // Not durable.
-    /// By when the next heartbeat of a member has to come, by the clock that never goes back. A new
-    /// coordinator begins them anew, as members cannot have reached it before.
+    /// The session deadline of each member, on the monotonic clock. A new coordinator restarts the
+    /// sessions, because members could not reach it earlier.
     pub(super) sessions: BTreeMap<String, i64>,
     /// The metadata that the subscriptions were last checked against.
     pub(super) checked_index: Option<u64>,
-    /// When this coordinator last made a target assignment, by the same clock.
+    /// When this coordinator last computed a target assignment, on the monotonic clock.
     pub(super) assigned_ms: Option<i64>,
 }
 
 impl ShareGroup {
-    /// Takes over one record of this group. A tombstone of the group itself empties it.
+    /// Applies one record of this group. A tombstone of the group itself resets it.
     pub fn apply(&mut self, change: &Change) {
         match change {
             Change::Group(Some(v)) => {
@@ -66,7 +66,7 @@ impl ShareGroup {
         }
     }
 
-    /// What a replay builds again.
+    /// The part of the state that a replay rebuilds.
     #[cfg(test)]
     pub fn durable(&self) -> ShareGroup {
         ShareGroup {
@@ -77,7 +77,7 @@ impl ShareGroup {
         }
     }
 
-    /// Applies a change and notes that it is to be written.
+    /// Applies a change and queues it for writing.
     pub(super) fn change(&mut self, changes: &mut Vec<Change>, change: Change) {
         self.apply(&change);
         changes.push(change);
@@ -91,7 +91,7 @@ impl ShareGroup {
         self.change(changes, Change::Group(Some(metadata)));
     }
 
-    /// Tombstones of everything there is.
+    /// Tombstones for all of the group's records.
     pub fn tombstones(&self) -> Vec<Change> {
         let members = || self.members.keys().cloned();
         let mut all: Vec<Change> = members().map(|m| Change::Current(m, None)).collect();
@@ -101,12 +101,12 @@ impl ShareGroup {
         all.push(Change::Target(None));
         all.extend(members().map(|m| Change::Member(m, None)));
         all.push(Change::Topics(None));
-        // Last: a replay forgets the group with it.
+        // Must be last, because a replay removes the group at this record.
         all.push(Change::Group(None));
         all
     }
 
-    /// Where its progress is.
+    /// The topics in which the group has state.
     pub fn topics(&self) -> &UsedTopics {
         &self.topics
     }
@@ -115,8 +115,8 @@ impl ShareGroup {
         self.members.is_empty()
     }
 
-    /// Kafka's name of the state. There is nothing between empty and stable, as members never wait
-    /// for each other.
+    /// The state's name in Kafka. There are no states between empty and stable, because members
+    /// never wait for each other.
     pub fn state_name(&self) -> &'static str {
         if self.is_empty() { "Empty" } else { "Stable" }
     }
@@ -127,18 +127,18 @@ impl ShareGroup {
         members.any(|member| member.metadata.topics.contains(topic))
     }
 
-    /// Begins the sessions of all members, after a replay.
+    /// Starts the sessions of all members after a replay.
     pub fn start(&mut self, clock_ms: i64, settings: &ShareGroupSettings) {
         let end = clock_ms + i64::from(settings.session_timeout_ms);
         self.sessions = self.members.keys().map(|id| (id.clone(), end)).collect();
     }
 
-    /// When the first session ends.
+    /// The earliest session deadline.
     pub fn next_deadline(&self) -> Option<i64> {
         self.sessions.values().min().copied()
     }
 
-    /// Members that were silent for too long at `clock_ms`.
+    /// The members whose sessions have expired at `clock_ms`.
     pub fn expired(&self, clock_ms: i64) -> Vec<String> {
         let late = self.sessions.iter().filter(|(_, end)| **end <= clock_ms);
         late.map(|(id, _)| id.clone()).collect()

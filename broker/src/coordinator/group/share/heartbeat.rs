@@ -1,10 +1,10 @@
 //! ShareGroupHeartbeat: joining, staying and leaving.
 //!
-//! 1. The member is created or changed; the group epoch goes up when that, or the topics
-//!    themselves, change what there is to assign.
-//! 2. A target assignment is made when the group epoch has passed the last one's, and that one is
-//!    old enough (`share.assignment.interval.ms`).
-//! 3. The member has its part of it at once.
+//! 1. The member is created or updated. The group epoch is incremented if the update, or a change
+//!    in the topics, affects what must be assigned.
+//! 2. A new target assignment is computed if the group epoch is ahead of the target's epoch and the
+//!    target is old enough (`share.assignment.interval.ms`).
+//! 3. The member receives its part of the target immediately.
 
 use super::group::ShareGroup;
 use super::member::{CurrentAssignment, JOINING, LEAVING, Member, MemberMetadata};
@@ -18,36 +18,36 @@ use kafka_protocol::error::ResponseError;
 use std::collections::BTreeSet;
 use uuid::Uuid;
 
-/// Ids are UUIDs as text, or shorter.
+/// A member id is at most as long as a UUID in text form.
 const MEMBER_ID_CHARS_MAX: usize = 36;
-/// A member that waits for an assignment asks again no sooner.
+/// The minimum heartbeat interval for a member that waits for an assignment.
 const WAIT_MS_MIN: i64 = 50;
 
-/// A heartbeat and who sent it.
+/// A heartbeat request and its sender.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Heartbeat {
     pub group: String,
     pub member_id: String,
     pub epoch: i32,
-    /// `None`: as before.
+    /// `None` if unchanged.
     pub rack_id: Option<String>,
-    /// `None`: as before.
+    /// `None` if unchanged.
     pub topics: Option<BTreeSet<String>>,
     pub client_id: String,
-    /// As Kafka writes it: a slash and the address.
+    /// In Kafka's format: a slash followed by the address.
     pub client_host: String,
 }
 
-/// What the member is told.
+/// The response to a heartbeat.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Reply {
     pub epoch: i32,
     pub heartbeat_interval_ms: i32,
-    /// `None`: as it knows.
+    /// `None` if the assignment is unchanged.
     pub partitions: Option<Partitions>,
 }
 
-/// What every operation on a group needs to know.
+/// The context of every operation on a group.
 #[derive(Clone, Copy)]
 pub struct Context<'a> {
     pub turn: &'a Turn,
@@ -63,7 +63,7 @@ impl Heartbeat {
         self.epoch == LEAVING
     }
 
-    /// Checks a heartbeat by itself.
+    /// Validates the fields of a heartbeat.
     ///
     /// # Errors
     /// `INVALID_REQUEST`.
@@ -91,7 +91,7 @@ impl Heartbeat {
         Ok(())
     }
 
-    /// `metadata` with what this heartbeat says anew.
+    /// `metadata`, updated with the fields that this heartbeat sets.
     fn update(&self, metadata: &MemberMetadata) -> MemberMetadata {
         MemberMetadata {
             rack_id: self.rack_id.clone().or_else(|| metadata.rack_id.clone()),
@@ -106,12 +106,12 @@ impl Heartbeat {
 }
 
 impl ShareGroup {
-    /// Serves a heartbeat that [`Heartbeat::validate`] has let through and that is not one of
-    /// leaving. Changes are applied already; they are to be written.
+    /// Handles a heartbeat that has passed [`Heartbeat::validate`] and is not a leave request. The
+    /// `changes` are already applied, and the caller must write them.
     ///
     /// # Errors
-    /// `GROUP_MAX_SIZE_REACHED`, `UNKNOWN_MEMBER_ID`, `FENCED_MEMBER_EPOCH`. Nothing has changed
-    /// then.
+    /// `GROUP_MAX_SIZE_REACHED`, `UNKNOWN_MEMBER_ID`, `FENCED_MEMBER_EPOCH`. The group is unchanged
+    /// on error.
     pub fn heartbeat(
         &mut self,
         cx: Context<'_>,
@@ -149,7 +149,7 @@ impl ShareGroup {
         })
     }
 
-    /// Serves a heartbeat with epoch −1.
+    /// Handles a heartbeat with epoch -1.
     ///
     /// # Errors
     /// `UNKNOWN_MEMBER_ID`.
@@ -168,12 +168,11 @@ impl ShareGroup {
         })
     }
 
-    /// Removes members that are there. The next heartbeat makes a new target assignment.
+    /// Removes existing members. The next heartbeat computes a new target assignment.
     pub fn fence(&mut self, turn: &Turn, ids: &[String], changes: &mut Vec<Change>) {
         self.use_created_topics(turn, changes);
         for id in ids {
-            // The order is Kafka's: a replay that stops in between leaves no assignment without its
-            // member.
+            // Kafka's order, so that a partial replay leaves no assignment without its member.
             self.change(changes, Change::Current(id.clone(), None));
             self.change(changes, Change::TargetMember(id.clone(), None));
             self.change(changes, Change::Member(id.clone(), None));
@@ -190,7 +189,7 @@ impl ShareGroup {
         })
     }
 
-    /// Whether the heartbeat is one of a member, or of somebody who may become one.
+    /// Checks that the heartbeat is from a member, or from a client that may join.
     fn admit(&self, cx: Context<'_>, heartbeat: &Heartbeat) -> Result<(), Refused> {
         let (id, epoch) = (&heartbeat.member_id, heartbeat.epoch);
         if heartbeat.is_joining() {
@@ -223,7 +222,7 @@ impl ShareGroup {
         ))
     }
 
-    /// Raises the group epoch if `needed`, or if the topics subscribed to have changed.
+    /// Increments the group epoch if `needed`, or if the subscribed topics have changed.
     fn update_epoch(&mut self, turn: &Turn, needed: bool, changes: &mut Vec<Change>) {
         let metadata_changed = self.checked_index != Some(turn.image.applied_index);
         self.checked_index = Some(turn.image.applied_index);
@@ -241,12 +240,14 @@ impl ShareGroup {
         }
     }
 
-    /// Nobody has to give a partition up before another member may read it.
+    /// Moves the member to its target assignment. Partitions are shared, so nothing has to be
+    /// revoked first.
     fn move_on(&mut self, turn: &Turn, id: &str, changes: &mut Vec<Change>) {
         let Some(member) = self.members.get(id) else {
             return;
         };
-        // Between two assignments its subscription may have changed, and topics may have gone.
+        // Since the last assignment, the subscription may have changed and topics may have been
+        // deleted.
         let mut partitions = self.target.get(id).cloned().unwrap_or_default();
         partitions.retain(|topic, _| {
             let topic = turn.image.topic_by_id(*topic);
@@ -267,8 +268,9 @@ impl ShareGroup {
         }
     }
 
-    /// When the member is to come again: soon, where an assignment waits for its time. Else a member
-    /// that has just missed one would have nothing to do until its next heartbeat.
+    /// The interval until the member's next heartbeat. It is shortened while an assignment is
+    /// pending; otherwise a member that just missed an assignment would stay idle for a whole
+    /// interval.
     fn next_heartbeat_ms(&self, cx: Context<'_>) -> i32 {
         let usual = cx.settings.heartbeat_interval_ms;
         let Some(assigned_ms) = self.assigned_ms.filter(|_| self.epoch > self.target_epoch) else {

@@ -1,22 +1,22 @@
-//! Share groups (KIP-932): members that take records off the same partitions, each record for one
-//! of them.
+//! Share groups (KIP-932): members consume from the same partitions, and each record is delivered
+//! to one of them.
 //!
-//! The coordinator says who reads which partitions, and that is all: what becomes of each record is
-//! decided by the partition's leader ([`crate::shares`]). So a partition may have several members,
-//! and a member that gets other partitions moves on at once, as nobody has to give them up first.
+//! The coordinator only assigns partitions; the partition leader tracks the state of each record
+//! ([`crate::shares`]). A partition may therefore be assigned to several members, and a new
+//! assignment takes effect immediately, without revocation.
 //!
-//! | File | What it has |
+//! | Module | Purpose |
 //! |---|---|
-//! | `heartbeat` | a member's heartbeat, step by step; leaving |
-//! | `target`, `assignor` | who is to read which partitions |
-//! | `topics` | the topics that the group uses, and what is asked of them |
-//! | `leaders` | what an administrator wants done by the leaders of the partitions |
-//! | `forget` | deleting a group, or what it has done in a topic |
-//! | `remote` | what leaders ask of the coordinator |
-//! | `group`, `member` | the state; it changes by `ShareGroup::apply` only |
-//! | `records` | the formats on disk |
-//! | `describe` | what administrators are told |
-//! | `shard`, `protocol` | such a group among others |
+//! | `heartbeat` | ShareGroupHeartbeat, including leaving |
+//! | `target`, `assignor` | the target assignment |
+//! | `topics` | the topics that the group uses, and operations on them |
+//! | `leaders` | admin requests to the partition leaders |
+//! | `delete_offsets` | deleting a group, or its state in a topic |
+//! | `remote` | requests from partition leaders to the coordinator |
+//! | `group`, `member` | the state, changed only by `ShareGroup::apply` |
+//! | `records` | the stored formats |
+//! | `describe` | ShareGroupDescribe |
+//! | `shard`, `protocol` | integration with the group shard |
 
 mod assignor;
 mod describe;
@@ -37,5 +37,5 @@ pub mod topics;
 
 pub use remote::begins_at_zero;
 
-/// The protocol type that ListGroups tells.
+/// The protocol type that ListGroups reports.
 pub const PROTOCOL_TYPE: &str = "share";

@@ -35,7 +35,8 @@ fn epochs_are_checked() {
         InvalidRequest
     );
 
-    // A second epoch; the first is still taken, but not by one who holds what it should not.
+    // In the second epoch, the first is still accepted, unless the member owns a partition that is
+    // not assigned to it.
     world.set_topic("t", 5);
     a.beat(&mut world).unwrap();
     assert_eq!(a.epoch, 2);
@@ -68,7 +69,7 @@ fn instance_ids_are_checked() {
     a.leave(&mut world, -2).unwrap();
     b.epoch = 0;
     b.beat(&mut world).unwrap();
-    // The former one is fenced.
+    // The previous incarnation is fenced.
     a.epoch = 1;
     assert_eq!(refused(world.send(&a.request())), FencedInstanceId);
 }
@@ -104,7 +105,7 @@ fn requests_are_checked() {
     }
     assert!(world.group.is_empty() && world.written.is_empty());
 
-    // Before version 1 the coordinator makes the member id.
+    // Before version 1, the coordinator generates the member id.
     let mut heartbeat = a.request();
     heartbeat.version = 0;
     heartbeat.request.member_id = text("");
@@ -126,7 +127,7 @@ fn commits_are_checked() {
     };
     let t = world.id_of("t");
     let (held, other) = ((t, 0), (t, 2));
-    // Without members anybody may commit.
+    // Any client may commit to an empty group.
     assert!(world.group.check_commit(by("", -1), &[held]).is_ok());
     let mut a = Client::new("a", &["t"]);
     a.beat(&mut world).unwrap();
@@ -142,7 +143,8 @@ fn commits_are_checked() {
         ..by("a", 1)
     };
     assert_eq!(error(check(&world, old, held)), UnsupportedVersion);
-    // The epoch goes up. What it has held since may still be committed with the old one.
+    // After the epoch is incremented, partitions owned since the old epoch may still be committed
+    // with it.
     world.set_topic("t", 3);
     a.beat(&mut world).unwrap();
     assert_eq!(a.epoch, 2);

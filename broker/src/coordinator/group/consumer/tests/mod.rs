@@ -1,4 +1,4 @@
-//! A group and its clients, without I/O.
+//! A test harness for a group and its clients, without I/O.
 
 mod fencing;
 mod random;
@@ -29,7 +29,7 @@ fn text(s: &str) -> StrBytes {
     StrBytes::from_string(s.to_owned())
 }
 
-/// One group, its clock, the topics there are and all it has written.
+/// One group with its clock, the cluster's topics and all records written so far.
 pub(super) struct World {
     pub group: ConsumerGroup,
     pub settings: ConsumerGroupSettings,
@@ -57,7 +57,7 @@ impl World {
         world
     }
 
-    /// Makes a topic of this size, or removes it.
+    /// Creates or resizes a topic; 0 partitions deletes it.
     pub fn set_topic(&mut self, name: &str, partitions: usize) {
         let mut image = (*self.turn.image).clone();
         image.applied_index += 1;
@@ -109,7 +109,7 @@ impl World {
         answer
     }
 
-    /// Lets time pass and removes whose time is up.
+    /// Advances the clock and removes expired members.
     pub fn pass(&mut self, ms: i64) {
         self.turn.clock_ms += ms;
         let ids: Vec<String> = self
@@ -123,7 +123,7 @@ impl World {
         }
     }
 
-    /// What a coordinator that reads the partition has.
+    /// The state of a coordinator that replays the partition.
     pub fn replayed(&self) -> ConsumerGroup {
         let mut group = ConsumerGroup::default();
         for change in &self.written {
@@ -137,7 +137,8 @@ impl World {
         group
     }
 
-    /// As [`World::replayed`], of a compacted partition: the last record of each key.
+    /// Like [`World::replayed`], for a compacted partition that has only the last record of each
+    /// key.
     pub fn compacted(&self) -> ConsumerGroup {
         let mut group = ConsumerGroup::default();
         let records: Vec<_> = self.written.iter().map(|c| (c.encode("g"), c)).collect();
@@ -153,12 +154,12 @@ impl World {
     }
 }
 
-/// What must be the same after a replay.
+/// Asserts that the durable state of both groups is the same.
 pub(super) fn assert_same(a: &ConsumerGroup, b: &ConsumerGroup) {
     assert_eq!(a.durable(), b.durable());
 }
 
-/// A client as the protocol wants it.
+/// A client that follows the protocol.
 #[derive(Debug, Clone)]
 pub(super) struct Client {
     pub id: String,
@@ -168,7 +169,7 @@ pub(super) struct Client {
     pub sight: Sight,
     pub epoch: i32,
     pub owned: Partitions,
-    /// What it was last told to hold.
+    /// The last assignment that the client received.
     pub told: Partitions,
 }
 
@@ -186,7 +187,7 @@ impl Client {
         }
     }
 
-    /// A heartbeat that says everything.
+    /// A full heartbeat request.
     pub fn request(&self) -> Heartbeat {
         let owned = self
             .owned
@@ -217,7 +218,7 @@ impl Client {
         }
     }
 
-    /// Sends a heartbeat and takes note of the answer.
+    /// Sends a heartbeat and records the response.
     pub fn beat(&mut self, world: &mut World) -> Result<(), Refused> {
         let answer = world.send(&self.request())?;
         self.take(&answer);
@@ -235,7 +236,7 @@ impl Client {
         }
     }
 
-    /// Gives up what it is not to hold any more, and takes what it is.
+    /// Revokes and acquires partitions to match the last assignment.
     pub fn obey(&mut self) {
         self.owned = self.told.clone();
     }
@@ -247,7 +248,7 @@ impl Client {
         result.map(drop)
     }
 
-    /// Abandons everything, as a client that is fenced does.
+    /// Abandons all partitions, as a fenced client does.
     pub fn forget(&mut self) {
         self.epoch = 0;
         self.owned.clear();

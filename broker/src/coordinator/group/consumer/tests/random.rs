@@ -1,5 +1,5 @@
-//! Random lives of a group. At every moment nobody holds what another holds, a replay gives the
-//! same state, and once things are quiet everything is assigned.
+//! Random event sequences for a group. At all times, no partition has two owners and a replay gives
+//! the same state. Once the events stop, every partition gets assigned.
 
 use super::*;
 use crate::coordinator::group::consumer::group::GroupState;
@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 #[derive(Debug, Clone)]
 enum Event {
-    /// A heartbeat; the answer may be lost, and the client may be slow to obey.
+    /// A heartbeat. The response may be lost, and the client may be slow to apply it.
     Beat {
         client: usize,
         lost: bool,
@@ -59,7 +59,7 @@ fn client(index: usize, life: usize) -> Client {
     client
 }
 
-/// Of the clients that the group has not fenced, no two hold the same partition.
+/// Among the clients that are not fenced, no two own the same partition.
 fn check_exclusive(world: &World, clients: &[Client]) {
     let mut owners: BTreeMap<(Uuid, i32), &str> = BTreeMap::new();
     for client in clients {
@@ -119,7 +119,7 @@ fn run(events: Vec<Event>, assignment_interval_ms: i32) {
                 client.topics = topics.into_iter().map(|t| TOPICS[t].to_owned()).collect();
                 client.regex = Some(if regex { "b.*" } else { "" }.to_owned());
             }
-            // Topics grow, or go and come back as new ones.
+            // Topics grow, or are deleted and recreated.
             Event::Topic { topic, partitions } => {
                 let now = world
                     .turn

@@ -1,11 +1,11 @@
-//! Patterns find what their members may describe, and nothing else.
+//! A pattern matches only topics that its members may describe.
 
 use super::*;
 use crate::config::{BrokerConfig, Source};
 use crate::coordinator::group::consumer::member::LEAVING;
 use crate::security::{AccessControl, Operation, Pattern, Principal, Resource, Rule};
 
-/// Who may describe the topics that begin so.
+/// Allows each user to describe the topics with the given prefix.
 fn allow(access: &AccessControl, allowed: &[(&str, &str)]) {
     let rules = allowed.iter().map(|(user, beginning)| {
         Arc::new(Rule {
@@ -50,12 +50,13 @@ fn a_pattern_finds_what_all_its_members_may_describe() {
         clients.iter().map(|client| client.count()).sum::<usize>()
     };
     assert_eq!(round(&mut world, &mut [&mut ann]), 3);
-    // The pattern is known already, and must not show the newcomer more than it may know of.
+    // The pattern is already resolved, but must not reveal topics that the new member may not
+    // describe.
     assert_eq!(round(&mut world, &mut [&mut ann, &mut bob]), 1);
     bob.leave(&mut world, LEAVING).unwrap();
     assert_eq!(round(&mut world, &mut [&mut ann]), 3);
 
-    // New rules come with new metadata.
+    // ACL changes arrive with a new metadata version.
     allow(&access, &[("ann", "")]);
     world.set_topic("t2", 3);
     assert_eq!(round(&mut world, &mut [&mut ann]), 8);

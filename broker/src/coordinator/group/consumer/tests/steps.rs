@@ -13,12 +13,12 @@ fn a_second_member_gets_what_the_first_gives_up() {
 
     b.beat(&mut world).unwrap();
     b.obey();
-    // It is at the new epoch with nothing yet: the other still holds all.
+    // `b` is at the new epoch with no partitions, because `a` still owns all of them.
     assert_eq!((b.epoch, b.count()), (2, 0));
     assert_eq!(world.group.state(), GroupState::Reconciling);
 
     a.beat(&mut world).unwrap();
-    // Told to give two up, at its old epoch until it has.
+    // `a` is asked to revoke two partitions, and stays at its old epoch until it has.
     assert_eq!(
         (a.epoch, a.told.values().map(|p| p.len()).sum::<usize>()),
         (1, 2)
@@ -44,7 +44,7 @@ fn the_next_assignment_waits_for_its_interval() {
     let mut b = Client::new("b", &["t"]);
     a.beat(&mut world).unwrap();
     a.obey();
-    assert_eq!(a.count(), 4, "the first one waits for nothing");
+    assert_eq!(a.count(), 4, "the first assignment is not delayed");
     for (ms, told) in [(0, 4), (999, 4), (1, 2)] {
         world.pass(ms);
         b.beat(&mut world).unwrap();
@@ -63,8 +63,8 @@ fn the_next_assignment_waits_for_its_interval() {
     assert_eq!(world.group.state(), GroupState::Stable);
 }
 
-/// The point of the protocol: who is slow to revoke holds up only those who wait for these
-/// partitions.
+/// The main goal of the protocol: a member that is slow to revoke delays only the members that wait
+/// for its partitions.
 #[test]
 fn a_member_that_does_not_revoke_does_not_stop_the_others() {
     let mut world = World::new(&[("t", 6)]);
@@ -79,18 +79,18 @@ fn a_member_that_does_not_revoke_does_not_stop_the_others() {
     assert_eq!((slow.count(), quick.count()), (3, 3));
     let mut third = Client::new("third", &["t"]);
     for _ in 0..3 {
-        // It goes on with its heartbeats but holds on to everything.
+        // The slow member keeps sending heartbeats but revokes nothing.
         slow.beat(&mut world).unwrap();
         for client in [&mut quick, &mut third] {
             client.beat(&mut world).unwrap();
             client.obey();
         }
     }
-    // The quick one gave one up, and the third has it.
+    // The quick member revoked one partition, and the third member received it.
     assert_eq!((slow.count(), quick.count(), third.count()), (3, 2, 1));
     assert_eq!(third.epoch, world.group.epoch());
 
-    // After its rebalance timeout the slow one is removed, although its heartbeats never stopped.
+    // The slow member is removed after its rebalance timeout, although it kept sending heartbeats.
     for _ in 0..4 {
         world.pass(10_000);
         let _ = slow.beat(&mut world);
@@ -156,7 +156,7 @@ fn new_partitions_and_topics_are_noticed() {
     assert_eq!(
         world.group.epoch(),
         epoch,
-        "a topic nobody wants changes nothing"
+        "an unsubscribed topic changes nothing"
     );
     world.set_topic("later", 0);
     assert_eq!(round(&mut world), (3, 2));
@@ -173,7 +173,7 @@ fn an_answer_that_is_lost_is_given_again() {
     b.beat(&mut world).unwrap();
     a.beat(&mut world).unwrap();
     a.obey();
-    // The answers that bring a to epoch 2 are lost, twice.
+    // The responses that move `a` to epoch 2 are lost twice.
     world.send(&a.request()).unwrap();
     world.send(&a.request()).unwrap();
     assert_eq!(a.epoch, 1);
@@ -204,7 +204,7 @@ fn a_static_member_comes_back_to_its_partitions() {
     again.obey();
     assert_eq!((world.group.epoch(), &again.owned), (epoch, &had));
     assert_same(&world.group, &world.replayed());
-    // It does not come back: the others get what it had.
+    // The static member does not return, so the others get its partitions.
     again.leave(&mut world, -2).unwrap();
     world.pass(30_000);
     a.beat(&mut world).unwrap();
