@@ -13,7 +13,7 @@
 //! | `target`, [`assignor`] | the target assignment, computed by `uniform` or `range` |
 //! | `reconcile` | one step of a member towards its target assignment |
 //! | [`offsets`], `describe` | validation of offset commits; ConsumerGroupDescribe |
-//! | `subscription`, [`sight`] | regex subscriptions, the topics they may match, and topic changes |
+//! | `subscription`, [`visibility`] | regex subscriptions, the topics they may match, and topic changes |
 //! | [`timers`] | session and rebalance timeouts |
 
 pub mod assignor;
