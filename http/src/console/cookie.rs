@@ -1,10 +1,10 @@
-//! The cookie with the secret of a session.
+//! The session cookie.
 
 use super::guard::Place;
 use axum::http::{HeaderMap, header};
 
-/// With the port, where the browser names one: it gives a host's cookies to all ports there, and
-/// several brokers may be on one machine.
+/// The cookie name includes the port, if the request has one: browsers send a host's cookies to all
+/// its ports, and several brokers may share a machine.
 fn name(asked: &HeaderMap) -> String {
     let host = asked.get(header::HOST).and_then(|host| host.to_str().ok());
     match host.and_then(Place::read).and_then(|place| place.port) {
@@ -13,7 +13,7 @@ fn name(asked: &HeaderMap) -> String {
     }
 }
 
-/// All that the browser has; one of them may be another site's.
+/// All values of the session cookie in the request; another site may have set one of them.
 pub fn secrets(asked: &HeaderMap) -> Vec<&str> {
     let name = name(asked);
     let cookies = asked.get_all(header::COOKIE).into_iter();
@@ -23,15 +23,16 @@ pub fn secrets(asked: &HeaderMap) -> Vec<&str> {
     own.collect()
 }
 
-/// Has the browser keep a secret, until it is closed. Scripts do not see it, and requests from
-/// other sites come without it; `is_secret`: those in plain text do so, too.
+/// The `Set-Cookie` value that stores a secret until the browser closes. The cookie is hidden from
+/// scripts and not sent on cross-site requests; with `is_secure`, it is not sent over plain HTTP
+/// either.
 pub fn keep(asked: &HeaderMap, secret: &str, is_secret: bool) -> String {
     let secure = if is_secret { "; Secure" } else { "" };
     let name = name(asked);
     format!("{name}={secret}; HttpOnly; SameSite=Strict; Path=/ui{secure}")
 }
 
-/// Has the browser forget it.
+/// The `Set-Cookie` value that deletes the cookie.
 pub fn forget(asked: &HeaderMap) -> String {
     format!("{}; Max-Age=0", keep(asked, "", false))
 }

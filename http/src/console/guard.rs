@@ -1,4 +1,5 @@
-//! Keeps other sites out: their pages may send a browser here, with all that it is logged in for.
+//! Protection against cross-site requests: another site's page can make a logged-in browser send
+//! requests to the console.
 
 use super::{Console, Trouble};
 use crate::house::Caller;
@@ -11,14 +12,15 @@ use axum::response::{IntoResponse, Response};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-/// Nothing of other sites, and no script or style inside a page.
+/// The content security policy: no third-party resources, and no inline scripts or styles.
 const CONTENT: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
                        img-src 'self' data:; connect-src 'self'; form-action 'self'; \
                        frame-ancestors 'none'; base-uri 'none'; require-trusted-types-for 'script'";
 
 const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
-/// Lets a request through to its page, and says with each answer what that may do.
+/// Middleware that validates a request's host and origin, and adds security headers to every
+/// response.
 pub async fn check(State(console): State<Arc<Console>>, request: Request, next: Next) -> Response {
     let house = &console.house;
     let caller = request.extensions().get::<Caller>();
@@ -46,17 +48,17 @@ pub async fn check(State(console): State<Arc<Console>>, request: Request, next: 
     answer
 }
 
-/// Where a browser goes, or comes from.
+/// The host and port of a request's target or origin.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Place {
-    /// In small letters; an IPv6 address without brackets.
+    /// Lower case; an IPv6 address has no brackets.
     name: String,
-    /// As far as it is not the usual one.
+    /// `None` for the scheme's default port.
     pub port: Option<u16>,
 }
 
 impl Place {
-    /// Reads `HOST` and `HOST:PORT`.
+    /// Parses `HOST` or `HOST:PORT`.
     pub fn read(text: &str) -> Option<Place> {
         let authority: Authority = text.parse().ok()?;
         let name = authority.host().trim_matches(['[', ']']);
@@ -75,31 +77,31 @@ impl Place {
     }
 }
 
-/// Where the browser means to be.
+/// The host that the request is addressed to.
 fn host(request: &Request) -> Result<Place, &'static str> {
     let mut headers = request.headers().get_all(header::HOST).into_iter();
     let header = headers.next().and_then(|host| host.to_str().ok());
     let of_uri = request.uri().authority().map(Authority::as_str);
     let host = of_uri.or(header).and_then(Place::read);
     let host = host.filter(|_| headers.next().is_none());
-    host.ok_or("the request does not say which host it is for")
+    host.ok_or("the request has no valid Host header")
 }
 
-/// Where nobody has to log in, a name that leads here by the will of others is all that a hostile
-/// page needs. Nobody can make an address lead elsewhere.
+/// Guards against DNS rebinding: without login, a hostile page only needs a name that resolves to
+/// this broker. IP addresses cannot be rebound.
 fn is_for_us(host: &Place, hosts: &[String]) -> Result<(), &'static str> {
     let is_address = host.name.parse::<IpAddr>().is_ok();
     if is_address || host.name == "localhost" || host.is_listed(hosts) {
         return Ok(());
     }
     Err(
-        "without logins the console answers to addresses only, as http://127.0.0.1 or \
-         http://localhost, and to names that the setting console.hosts has",
+        "without login, the console accepts only IP addresses such as http://127.0.0.1, \
+         http://localhost, and the host names in console.hosts",
     )
 }
 
-/// Changes come from our own pages only. A proxy may have a name that we do not hear of: then the
-/// browser says that the page is of the same site, or the name is listed.
+/// Accepts state-changing requests only from the console's own pages. Behind a proxy the host may
+/// differ, so the browser must report a same-origin request or the origin must be listed.
 fn is_from_here(
     method: &Method,
     asked: &HeaderMap,
@@ -119,11 +121,11 @@ fn is_from_here(
     };
     match is_ours {
         true => Ok(()),
-        false => Err("the request comes from another site"),
+        false => Err("cross-site request rejected"),
     }
 }
 
-/// The site whose page sends the request, and the usual port there.
+/// The origin of the request and the default port of its scheme.
 fn origin(asked: &HeaderMap) -> Option<(Place, u16)> {
     let origin: Uri = asked.get(header::ORIGIN)?.to_str().ok()?.parse().ok()?;
     let usual_port = match origin.scheme_str()? {
@@ -133,13 +135,14 @@ fn origin(asked: &HeaderMap) -> Option<(Place, u16)> {
     Some((Place::read(origin.authority()?.as_str())?, usual_port))
 }
 
-/// Whether the browser has come by https, if only to a proxy.
+/// Whether the browser used HTTPS, possibly only to a proxy.
 pub fn is_by_https(asked: &HeaderMap, caller: &Caller) -> bool {
     let origin = asked.get(header::ORIGIN);
     caller.has_tls || origin.is_some_and(|origin| origin.as_bytes().starts_with(b"https://"))
 }
 
-/// Whether another site has led here. The browser keeps our cookies back then.
+/// Whether the request was initiated by another site, in which case the browser withholds the
+/// session cookie.
 pub fn is_led_by_others(asked: &HeaderMap) -> bool {
     let site = asked.get(SEC_FETCH_SITE);
     site.is_some_and(|site| site == "cross-site" || site == "same-site")
@@ -184,7 +187,7 @@ mod tests {
         ] {
             assert!(is_for_us(ours), "{ours}");
         }
-        // The last three can be made to lead to this machine by whoever owns them.
+        // The owners of these three names can point them at this machine.
         for other in [
             "evil.example:9292",
             "localhost.evil.example",
@@ -241,9 +244,9 @@ mod tests {
         }
         assert!(
             !is_taken("127.0.0.1:9292", &[]),
-            "it does not say where it comes from"
+            "the request has no origin"
         );
-        // The browser knows better than we do.
+        // `Sec-Fetch-Site` takes precedence over `Origin`.
         let site = |site, origin| {
             let given = [(SEC_FETCH_SITE, site), (header::ORIGIN, origin)];
             is_taken("127.0.0.1:9292", &given)
@@ -252,6 +255,6 @@ mod tests {
         assert!(!site("same-site", "http://127.0.0.1:9292"));
         assert!(!site("cross-site", "null"));
         let get = is_from_here(&Method::GET, &HeaderMap::new(), &place("a"), &[]);
-        get.expect("pages are for everybody's links");
+        get.expect("GET requests are allowed from any site");
     }
 }

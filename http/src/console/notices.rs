@@ -1,5 +1,5 @@
-//! What was done, or could not be, told on the page that comes after it: once, so that reloading
-//! that page neither repeats the change nor says that it was made again.
+//! Flash messages: the outcome of a change is shown once on the next page, so that a reload neither
+//! repeats the change nor the message.
 
 use super::sessions::secret;
 use super::{Notice, Visit};
@@ -7,12 +7,12 @@ use axum::response::{IntoResponse, Redirect, Response};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 
-/// Where the page's address names its notice.
+/// The query parameter that identifies a page's message.
 const PARAMETER: &str = "said";
-/// Of pages that nobody has looked at.
+/// Maximum number of messages kept for pages that have not been loaded.
 const KEPT_MAX: usize = 200;
 
-/// Those not told yet, the oldest first.
+/// Messages not shown yet, oldest first.
 #[derive(Default)]
 pub struct Notices(Mutex<VecDeque<(String, Notice)>>);
 
@@ -27,7 +27,7 @@ impl Notices {
         Some(name)
     }
 
-    /// The notice of a page, if it was not told yet.
+    /// Removes and returns the message for a URL, if it has not been shown yet.
     pub fn take(&self, place: &str) -> Option<Notice> {
         let (_, query) = place.split_once('?')?;
         let mut parameters = query.split('&').filter_map(|part| part.split_once('='));
@@ -39,13 +39,15 @@ impl Notices {
 }
 
 impl Visit {
-    /// Answers a change: leads to `place`, a page of ours, where `text` says what was done.
+    /// Responds to a successful change by redirecting to the console page `url`, which shows
+    /// `text`.
     #[must_use]
     pub fn done(&self, place: &str, text: impl Into<String>) -> Response {
         self.tell(place, true, text.into())
     }
 
-    /// Answers what could not be done: leads to `place`, a page of ours, where `text` says why.
+    /// Responds to a failed change by redirecting to the console page `url`, which shows `text` as
+    /// an error.
     #[must_use]
     pub fn not_done(&self, place: &str, text: impl Into<String>) -> Response {
         self.tell(place, false, text.into())

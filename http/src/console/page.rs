@@ -1,11 +1,11 @@
-//! What pages have in common.
+//! Types and helpers shared by all pages.
 
 use super::{Result, Trouble, Visit, assets};
 use askama::Template;
 use axum::http::header;
 use axum::response::{Html, IntoResponse, Response};
 
-/// Parts of the console, as the menu has them.
+/// The sections of the console's menu.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Section {
     Overview,
@@ -14,12 +14,12 @@ pub enum Section {
     Queues,
     Brokers,
     Access,
-    /// Pages that are in none.
+    /// Pages outside any section.
     None,
 }
 
 impl Section {
-    /// Those of the menu: address, word.
+    /// The menu entries: section, URL and label.
     pub const MENU: [(Section, &'static str, &'static str); 6] = [
         (Section::Overview, "/ui/", "Overview"),
         (Section::Topics, "/ui/topics", "Topics"),
@@ -30,29 +30,29 @@ impl Section {
     ];
 }
 
-/// What was done, or could not be, at the head of a page.
+/// A success or error message at the top of a page.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Notice {
     pub is_good: bool,
     pub text: String,
 }
 
-/// Head, menu and foot of a page. A page's template extends `layout.html`, and its struct has one
-/// in the field `frame`.
+/// The header, menu and footer of a page. Each page template extends `layout.html`, and its struct
+/// has a `frame` field.
 #[derive(Debug)]
 pub struct Frame {
     pub title: String,
     pub section: Section,
-    /// Who has logged in.
+    /// The name of the logged-in user.
     pub person: Option<String>,
-    /// Whether somebody could who has not.
+    /// Whether to offer login to an anonymous user.
     pub may_log_in: bool,
     pub notice: Option<Notice>,
     pub version: &'static str,
 }
 
 impl Frame {
-    /// Of a page that knows nobody.
+    /// The frame of a page without a known user.
     #[must_use]
     pub fn of_nobody(title: impl Into<String>) -> Frame {
         Frame {
@@ -65,24 +65,24 @@ impl Frame {
         }
     }
 
-    /// For the template, which sees nothing but its page.
+    /// Exposes the menu to templates, which can only access their page.
     #[must_use]
     pub fn menu(&self) -> [(Section, &'static str, &'static str); 6] {
         Section::MENU
     }
 }
 
-/// As part of an address.
+/// Percent-encodes text for use in a URL.
 #[must_use]
 pub fn encoded(text: &str) -> String {
     let encoded = askama::filters::urlencode_strict(text);
     encoded.map_or_else(|_| String::new(), |encoded| encoded.to_string())
 }
 
-/// A page as an answer.
+/// Renders a page as a response.
 ///
 /// # Errors
-/// When its template fails.
+/// Fails if the template cannot be rendered.
 pub fn render(visit: &Visit, page: &impl Template) -> Result<Response> {
     let text = page
         .render()

@@ -1,5 +1,4 @@
-//! One file a page, or a folder where a page has several parts. Each has the `routes` of its
-//! addresses.
+//! One file per page, or a directory for a page with several parts. Each provides its own `routes`.
 
 mod access;
 mod brokers;

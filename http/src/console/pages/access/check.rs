@@ -1,4 +1,4 @@
-//! How this cluster is shut, and whether somebody may do something.
+//! Shows how the cluster is secured, and tests a user's permissions.
 
 use super::spoken::{Choice, Spoken, choices, right};
 use super::{Tab, closed, may_change};
@@ -33,9 +33,9 @@ struct Answer {
     is_allowed: bool,
     sentence: String,
     because: String,
-    /// What the cluster does not tell.
+    /// A caveat about settings that the cluster does not report.
     unknown: Option<String>,
-    /// Address of the page that changes it, and its words.
+    /// The URL and label of the page that changes the outcome.
     remedy: Option<(String, &'static str)>,
 }
 
@@ -44,7 +44,7 @@ struct Answer {
 struct Page {
     frame: Frame,
     tab: Tab,
-    /// Whether whoever looks had to say who they are.
+    /// Whether the current user had to log in.
     needs_login: bool,
     asks_rules: bool,
     choices: Vec<(String, Vec<Choice>)>,
@@ -72,12 +72,12 @@ async fn show(visit: Visit, Query(asked): Query<Question>) -> Result<Response> {
 }
 
 /// # Errors
-/// What makes no sense in the question.
+/// Returns a message if the form is invalid.
 fn answer(known: &Known, asked: &Question, may_change: bool) -> Result<Answer, String> {
-    let (kind, operation) = right(&asked.right).ok_or("What is it that they may do?")?;
+    let (kind, operation) = right(&asked.right).ok_or("Select an operation.")?;
     let name = match (kind, asked.name.trim()) {
         (ResourceKind::Cluster, _) => CLUSTER,
-        (_, "") => return Err(format!("Which {}?", words::word(kind))),
+        (_, "") => return Err(format!("Enter the {} name.", words::word(kind))),
         (_, name) => name,
     };
     let host = match asked.host.trim() {
@@ -85,7 +85,7 @@ fn answer(known: &Known, asked: &Question, may_change: bool) -> Result<Answer, S
         host => Some(host.parse::<IpAddr>()),
     };
     let host = host.transpose();
-    let host = host.map_err(|_| format!("From where: {:?} is no IP address.", asked.host))?;
+    let host = host.map_err(|_| format!("Host: {:?} is not an IP address.", asked.host))?;
     let who = words::user(asked.user.trim());
     let question = Asked {
         principal: &format!("User:{who}"),
@@ -104,11 +104,11 @@ fn answer(known: &Known, asked: &Question, may_change: bool) -> Result<Answer, S
     let remedy = may_change.then(|| match verdict.rule() {
         Some(rule) => {
             let place = format!("/ui/access/rules/remove?{}", Spoken::of(rule).query());
-            (place, "Remove that rule")
+            (place, "Delete that ACL")
         }
         None => {
             let place = format!("/ui/access/rules/new?{}", Spoken::of(&rule).query());
-            (place, "Allow it")
+            (place, "Add an allow ACL")
         }
     });
     let answered = if is_allowed { rule } else { rule.denied() };

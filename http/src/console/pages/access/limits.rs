@@ -1,4 +1,4 @@
-//! What a user may use of each broker.
+//! A user's quotas.
 
 use crate::console::{Console, Result, Visit, encoded};
 use crate::house::CLUSTER;
@@ -11,26 +11,30 @@ use std::sync::Arc;
 use tidelog_amounts::limits::{percentage, positive, rate, size};
 use tidelog_client::{Admin, Operation, Quota, QuotaEntity, QuotaName, ResourceKind};
 
-/// Of a user, as the form has it.
+/// One of a user's limits, as shown in the form.
 pub struct Limit {
-    /// Kafka's name.
+    /// Kafka's quota key.
     pub key: &'static str,
     pub label: &'static str,
-    /// As it is typed; empty without one.
+    /// The user's own value in input format; empty if unset.
     pub own: String,
-    /// What holds without one of their own.
+    /// The value that applies if the user has none.
     pub usual: String,
 }
 
 type Read = fn(&str) -> Result<f64, String>;
 
 const LIMITS: [(&str, &str, Read); 4] = [
-    ("producer_byte_rate", "Bytes written a second", rate),
-    ("consumer_byte_rate", "Bytes read a second", rate),
-    ("request_percentage", "Percent of a thread", percentage),
+    ("producer_byte_rate", "Bytes produced per second", rate),
+    ("consumer_byte_rate", "Bytes consumed per second", rate),
+    (
+        "request_percentage",
+        "Request time (percent of one thread)",
+        percentage,
+    ),
     (
         "controller_mutation_rate",
-        "Partitions made or deleted a second",
+        "Partitions created or deleted per second",
         positive,
     ),
 ];
@@ -43,7 +47,7 @@ fn of(name: QuotaName) -> QuotaEntity {
     QuotaEntity::default().with_user(name)
 }
 
-/// Those of a user, and those of each user without their own. None for who may not see them.
+/// The user's quota and the default user quota. Empty if the current user may not describe quotas.
 pub async fn find_quotas(visit: &Visit, admin: &Admin, name: &str) -> Result<Vec<Quota>> {
     if !visit.may(Operation::DescribeConfigs, (ResourceKind::Cluster, CLUSTER)) {
         return Ok(Vec::new());
@@ -52,7 +56,7 @@ pub async fn find_quotas(visit: &Visit, admin: &Admin, name: &str) -> Result<Vec
     let found = tokio::try_join!(admin.describe_quotas(&own), admin.describe_quotas(&each));
     let (mut found, usual) = found?;
     found.extend(usual);
-    // A user's with one client have more to them.
+    // The results also include quotas for this user combined with a client id.
     found.retain(|quota| quota.entity == own || quota.entity == each);
     Ok(found)
 }
@@ -74,7 +78,7 @@ pub fn limits(quotas: &[Quota], name: &str) -> Vec<Limit> {
             label,
             own: shown(own),
             usual: match (own, shown(usual)) {
-                // Whoever has any limit of their own has none of the others.
+                // A user with any limit of their own inherits none of the defaults.
                 (None, usual) if !usual.is_empty() => usual,
                 _ => "no limit".to_owned(),
             },
@@ -90,7 +94,7 @@ fn shown(key: &str, value: f64) -> String {
     }
 }
 
-/// Kafka's names with new values; `None` takes one back that there was.
+/// The quota keys to change with their new values; `None` removes an existing limit.
 fn changes(
     given: &HashMap<String, String>,
     before: &[Quota],
@@ -128,6 +132,6 @@ async fn set(
     if !changes.is_empty() {
         admin.alter_quotas(&entity, &changes, false).await?;
     }
-    let text = format!("The limits of {name} count from the next request on.");
+    let text = format!("The quotas of {name} apply from the next request.");
     Ok(visit.done(&place, text))
 }

@@ -1,5 +1,5 @@
-//! Who gets in, and who may do what. All of it is asked of the cluster in the name of whoever
-//! looks, and the words are those of `tidelog acl`.
+//! Users, ACLs and quotas. All requests go to the cluster on behalf of the current user, and the
+//! wording matches `tidelog acl`.
 
 mod check;
 mod limits;
@@ -30,7 +30,7 @@ pub fn routes() -> Router<Arc<Console>> {
         .merge(users::routes())
 }
 
-/// The part that is open. These pages have the fields `frame` and `tab`, and their templates extend
+/// The selected tab. These pages have the fields `frame` and `tab`, and their templates extend
 /// `access.html`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Tab {
@@ -43,21 +43,21 @@ impl Tab {
     const ALL: [(Tab, &'static str, &'static str); 3] = [
         (Tab::Overview, "/ui/access", "Overview"),
         (Tab::Users, "/ui/access/users", "Users"),
-        (Tab::Rules, "/ui/access/rules", "Rules"),
+        (Tab::Rules, "/ui/access/rules", "ACLs"),
     ];
 }
 
-/// What there is to see for those who may not see the others.
+/// The page shown to users who may not view this section.
 #[derive(Template)]
 #[template(path = "access_closed.html")]
 struct Closed {
     frame: Frame,
     name: String,
-    /// What gives the right.
+    /// The command that grants the permission.
     remedy: String,
 }
 
-/// The page for those who may not see who may do what.
+/// The access-denied page, if the user may not describe the cluster.
 fn closed(visit: &Visit) -> Option<Result<Response>> {
     if visit.may(Operation::Describe, (ResourceKind::Cluster, CLUSTER)) {
         return None;
@@ -71,12 +71,12 @@ fn closed(visit: &Visit) -> Option<Result<Response>> {
     Some(render(visit, &page))
 }
 
-/// Whether this person may change users and rules.
+/// Whether the user may change users and ACLs.
 fn may_change(visit: &Visit) -> bool {
     visit.may(Operation::Alter, (ResourceKind::Cluster, CLUSTER))
 }
 
-/// The rules that a filter finds; `None` where the cluster asks none.
+/// The ACLs that match a filter; `None` if authorization is disabled.
 async fn find_rules(admin: &Admin, filter: &RuleFilter) -> Result<Option<Vec<Rule>>, Error> {
     match admin.describe_rules(filter).await {
         Err(error) if error.code() == Some(ErrorCode::SECURITY_DISABLED) => Ok(None),

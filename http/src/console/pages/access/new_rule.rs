@@ -1,4 +1,4 @@
-//! A new rule: first what it would allow, then the rule.
+//! Creates an ACL after previewing its effect.
 
 use super::spoken::{Choice, Spoken, choices};
 use super::{Tab, closed};
@@ -13,17 +13,17 @@ use tidelog_client::{ResourceKind, Rule};
 use tidelog_rights::warnings;
 use tidelog_rights::words::{plain_sentence, user};
 
-/// Topics that are named as examples.
+/// The number of matching topics shown as examples.
 const EXAMPLES: usize = 5;
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new().route("/ui/access/rules/new", get(ask).post(add))
 }
 
-/// What a rule would do.
+/// The effect that an ACL would have.
 struct Preview {
     sentence: String,
-    /// Topics that there are and that it is about.
+    /// The number of existing topics that it matches.
     topics: Option<usize>,
     examples: Vec<String>,
     warnings: Vec<String>,
@@ -43,14 +43,14 @@ async fn ask(visit: Visit, Query(mut given): Query<Spoken>) -> Result<Response> 
     if let Some(closed) = closed(&visit) {
         return closed;
     }
-    let mut frame = visit.frame(Section::Access, "New rule");
+    let mut frame = visit.frame(Section::Access, "New ACL");
     let mut preview = None;
-    // Without a right nobody has filled in the form yet.
+    // Without an operation, the form has not been submitted yet.
     if !given.right.is_empty() {
         match given.rule() {
             Ok(rule) => {
                 preview = Some(look_ahead(&visit, &rule).await?);
-                // So that the form has it as people type it, where they can.
+                // Show the ACL in input syntax where possible.
                 given = typed(&rule);
             }
             Err(text) => {

@@ -1,4 +1,4 @@
-//! The end of a rule, after a look at what that changes.
+//! Deletes an ACL after previewing the effect.
 
 use super::spoken::Spoken;
 use super::{Tab, closed};
@@ -34,7 +34,7 @@ async fn ask(visit: Visit, Query(given): Query<Spoken>) -> Result<Response> {
     }
     let rule = given.rule().map_err(Trouble::Refused)?;
     let page = Page {
-        frame: visit.frame(Section::Access, "Remove a rule"),
+        frame: visit.frame(Section::Access, "Delete ACL"),
         tab: Tab::Rules,
         given,
         sentence: plain_sentence(&rule),
@@ -51,10 +51,7 @@ async fn remove(visit: Visit, Form(given): Form<Spoken>) -> Result<Response> {
     let place = format!("/ui/access/rules?user={}", encoded(user(&rule.principal)));
     let sentence = plain_sentence(&rule);
     Ok(match removed.is_empty() {
-        true => visit.not_done(
-            &place,
-            format!("There is no rule any more that {sentence}."),
-        ),
-        false => visit.done(&place, format!("Removed: {sentence}.")),
+        true => visit.not_done(&place, format!("This ACL no longer exists: {sentence}.")),
+        false => visit.done(&place, format!("Deleted: {sentence}.")),
     })
 }

@@ -1,4 +1,4 @@
-//! The rules: all, a user's, or those that count for a thing.
+//! Lists ACLs: all, those of a user, or those that match a resource.
 
 use super::spoken::Line;
 use super::{Tab, closed, find_rules, may_change};
@@ -24,11 +24,11 @@ pub fn routes() -> Router<Arc<Console>> {
 #[serde(default)]
 struct Which {
     user: String,
-    /// As an option of `tidelog acl` has it, such as `topic`.
+    /// The resource type as a `tidelog acl` option name, such as `topic`.
     kind: String,
-    /// Rules that count for it.
+    /// Only ACLs that match this resource name.
     name: String,
-    /// From 1.
+    /// The page number, from 1.
     page: Option<usize>,
 }
 
@@ -54,7 +54,7 @@ struct Page {
     tab: Tab,
     which: Which,
     is_filtered: bool,
-    /// Address of the list's other pages, up to their number.
+    /// The URL prefix for pagination links.
     base: String,
     rows: Vec<Line>,
     asks_rules: bool,
@@ -79,7 +79,7 @@ async fn list(visit: Visit, Query(which): Query<Which>) -> Result<Response> {
     let rows = rules.iter().skip((page - 1) * ROWS).take(ROWS);
     let [user, kind, name] = [&which.user, &which.kind, &which.name].map(|text| encoded(text));
     let page = Page {
-        frame: visit.frame(Section::Access, "Rules"),
+        frame: visit.frame(Section::Access, "ACLs"),
         tab: Tab::Rules,
         is_filtered: filter != RuleFilter::default(),
         base: format!("/ui/access/rules?user={user}&kind={kind}&name={name}&"),

@@ -1,11 +1,11 @@
-//! A rule as forms and addresses have it.
+//! The representation of an ACL in forms and URLs.
 
 use crate::console::encoded;
 use serde::Deserialize;
 use tidelog_client::{NamePattern, Operation, ResourceKind, Rule};
 use tidelog_rights::words::{self, KINDS, host, option, option_of, pattern, plain_deed, verb};
 
-/// In `kind`: names as people type them, where a star at the end stands for the rest.
+/// The `kind` for names in input syntax, where a trailing `*` marks a prefix.
 const TYPED: &str = "";
 const PREFIXED: &str = "prefixed";
 const LITERAL: &str = "literal";
@@ -14,23 +14,23 @@ const LITERAL: &str = "literal";
 #[serde(default)]
 pub struct Spoken {
     pub user: String,
-    /// `not`, or nothing.
+    /// `not` for a deny ACL, otherwise empty.
     pub may: String,
-    /// Such as `topic.read`.
+    /// Resource type and operation, such as `topic.read`.
     pub right: String,
     pub names: String,
     pub kind: String,
-    /// Nothing is everywhere.
+    /// Empty for any host.
     pub host: String,
 }
 
-/// A right that can be chosen: how it is sent, and what is read.
+/// A selectable permission: its form value and its label.
 pub struct Choice {
     pub code: String,
     pub text: String,
 }
 
-/// All rights, by the thing that they are about.
+/// All permissions, grouped by resource type.
 pub fn choices() -> Vec<(String, Vec<Choice>)> {
     let kinds = KINDS.iter().map(|(kind, _, word, operations)| {
         let all = operations.iter().chain(&[Operation::All]);
@@ -43,7 +43,7 @@ pub fn choices() -> Vec<(String, Vec<Choice>)> {
     kinds.collect()
 }
 
-/// `topic` as `Topic`, `the cluster` as `Cluster`.
+/// Turns `topic` into `Topic` and `the cluster` into `Cluster`.
 fn heading(word: &str) -> String {
     let mut letters = word.trim_start_matches("the ").chars();
     let first = letters.next().into_iter().flat_map(char::to_uppercase);
@@ -54,7 +54,7 @@ fn code(kind: ResourceKind, operation: Operation) -> String {
     format!("{}.{}", option_of(kind), option(operation))
 }
 
-/// What a right is about, and what is done.
+/// Parses a permission code into its resource type and operation.
 pub fn right(code: &str) -> Option<(ResourceKind, Operation)> {
     let all = KINDS.iter().flat_map(|(kind, _, _, operations)| {
         let all = operations.iter().chain(&[Operation::All]);
@@ -65,7 +65,7 @@ pub fn right(code: &str) -> Option<(ResourceKind, Operation)> {
 }
 
 impl Spoken {
-    /// Exactly that rule.
+    /// The form that represents exactly this ACL.
     pub fn of(rule: &Rule) -> Spoken {
         let kind = match rule.names {
             NamePattern::Prefixed(_) => PREFIXED,
@@ -82,13 +82,13 @@ impl Spoken {
     }
 
     /// # Errors
-    /// What is missing, or wrong.
+    /// Returns a message about a missing or invalid field.
     pub fn rule(&self) -> Result<Rule, String> {
         let user = words::user(self.user.trim());
         if user.is_empty() {
-            return Err("Whose rule is it? A star stands for everybody.".to_owned());
+            return Err("Enter a user name, or * for everyone.".to_owned());
         }
-        let (kind, operation) = right(&self.right).ok_or("What is it that they may do?")?;
+        let (kind, operation) = right(&self.right).ok_or("Select an operation.")?;
         let mut rule = if kind == ResourceKind::Cluster {
             Rule::allow_to_cluster(user, operation)
         } else {
@@ -99,13 +99,13 @@ impl Spoken {
             };
             if names.name().is_empty() {
                 let word = words::word(kind);
-                return Err(format!("Which {word}? A star stands for all."));
+                return Err(format!("Enter the {word} name, or * for all."));
             }
             Rule::allow(user, operation, kind, names)
         };
         if !self.host.trim().is_empty() {
             let host = host(self.host.trim());
-            rule = rule.from_host(host.map_err(|reason| format!("From where: {reason}."))?);
+            rule = rule.from_host(host.map_err(|reason| format!("Host: {reason}."))?);
         }
         Ok(if self.may == "not" {
             rule.denied()
@@ -114,7 +114,7 @@ impl Spoken {
         })
     }
 
-    /// As part of an address.
+    /// The form as a URL query string.
     pub fn query(&self) -> String {
         let fields = [
             ("user", &self.user),
@@ -130,13 +130,13 @@ impl Spoken {
     }
 }
 
-/// A rule in a list.
+/// An ACL as a row of a list.
 pub struct Line {
     pub user: String,
     /// Such as `may read topic orders`.
     pub deed: String,
     pub denies: bool,
-    /// Address of the page that removes it; none for what only newer tools know.
+    /// The URL of its delete page; `None` for an ACL that the form cannot represent.
     pub removal: Option<String>,
 }
 
@@ -197,7 +197,7 @@ mod tests {
             ),
             (
                 typed("*", "group.delete", "*", "10.0.0.1"),
-                "everybody may delete every group from 10.0.0.1",
+                "everyone may delete every group from 10.0.0.1",
             ),
             (
                 typed("ann", "cluster.alter", "", ""),
@@ -207,10 +207,10 @@ mod tests {
             assert_eq!(told(typed).as_deref(), Ok(expected));
         }
         for (typed, missing) in [
-            (typed("", "topic.read", "a", ""), "Whose"),
-            (typed("ann", "", "a", ""), "What"),
-            (typed("ann", "group.write", "a", ""), "What"),
-            (typed("ann", "topic.read", " ", ""), "Which topic"),
+            (typed("", "topic.read", "a", ""), "Enter a user name"),
+            (typed("ann", "", "a", ""), "Select an operation"),
+            (typed("ann", "group.write", "a", ""), "Select an operation"),
+            (typed("ann", "topic.read", " ", ""), "Enter the topic name"),
             (typed("ann", "topic.read", "a", "here"), "an IP address"),
         ] {
             let refused = told(typed).expect_err(missing);

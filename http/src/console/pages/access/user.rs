@@ -1,4 +1,4 @@
-//! One user: password, rules and limits, and the end of them.
+//! One user: password, ACLs, quotas and deletion.
 
 use super::limits::{Limit, find_quotas, limits};
 use super::spoken::Line;
@@ -29,9 +29,9 @@ struct Page {
     frame: Frame,
     tab: Tab,
     name: String,
-    /// How they log in; empty for those who have no password.
+    /// The user's SCRAM mechanisms; empty without a password.
     mechanisms: Vec<&'static str>,
-    /// `None` where the cluster asks none.
+    /// `None` if authorization is disabled.
     rules: Option<Vec<Line>>,
     limits: Vec<Limit>,
     may_change: bool,
@@ -54,7 +54,7 @@ async fn show(visit: Visit, Path(name): Path<String>) -> Result<Response> {
     );
     let (users, rules, quotas) = (asked.0?, asked.1?, asked.2?);
     let user = users.first();
-    // Who shows a certificate has no password, and is named by rules and quotas only.
+    // A certificate user has no password and appears only in ACLs and quotas.
     let is_known = user.is_some() || rules.iter().flatten().next().is_some() || !quotas.is_empty();
     if !is_known {
         return Err(Trouble::Missing(format!("user {name}")));
@@ -86,7 +86,7 @@ fn place(name: &str) -> String {
 }
 
 /// # Errors
-/// When nobody of that name has a password.
+/// Fails if no user of that name has a password.
 async fn find(admin: &Admin, name: &str) -> Result<ScramUser> {
     let found = admin.describe_users(Some(&[name.to_owned()])).await?;
     let found = found.into_iter().next();
@@ -105,16 +105,16 @@ async fn change_password(
 ) -> Result<Response> {
     let admin = visit.admin().await?;
     let user = find(&admin, &name).await?;
-    // For every way in that there is: the old one is good for nothing then.
+    // Change it for all mechanisms, so that the old password stops working.
     let hashes: Vec<_> = user.credentials.iter().map(|own| own.hash).collect();
     set_password(&visit, &admin, (&name, &new.password), &hashes).await?;
-    let text = format!("{name} has a new password. Connections that are open stay so.");
+    let text = format!("Changed the password of {name}. Existing connections stay open.");
     Ok(visit.done(&place(&name), text))
 }
 
 #[derive(Deserialize)]
 struct Removal {
-    /// Checked, or not there.
+    /// A checkbox: present only if checked.
     with_rules: Option<String>,
 }
 
@@ -128,10 +128,10 @@ async fn remove(
     for credential in &user.credentials {
         admin.delete_password(&name, credential.hash).await?;
     }
-    let mut text = format!("{name} cannot log in any more.");
+    let mut text = format!("Deleted user {name}.");
     if removal.with_rules.is_some() {
         let removed = admin.delete_rules(&[rules_of(&name)]).await?;
-        text = format!("{text} {} removed.", counted(removed.len() as i64, "rule"));
+        text = format!("{text} {} deleted.", counted(removed.len() as i64, "ACL"));
     }
     Ok(visit.done("/ui/access/users", text))
 }

@@ -1,4 +1,4 @@
-//! All who have a password, and a form for new ones.
+//! Lists the users who have a password, with a form to add one.
 
 use super::{Tab, closed, find_rules, may_change};
 use crate::console::amounts;
@@ -22,17 +22,17 @@ pub fn routes() -> Router<Arc<Console>> {
 
 #[derive(Deserialize)]
 struct Which {
-    /// Part of the name.
+    /// A substring of the name.
     #[serde(default)]
     find: String,
-    /// From 1.
+    /// The page number, from 1.
     page: Option<usize>,
 }
 
 struct Row {
     name: String,
     mechanisms: Vec<&'static str>,
-    /// That name them.
+    /// The number of ACLs for the user.
     rules: usize,
 }
 
@@ -42,7 +42,7 @@ struct Page {
     frame: Frame,
     tab: Tab,
     find: String,
-    /// Address of the list's other pages, up to their number.
+    /// The URL prefix for pagination links.
     base: String,
     rows: Vec<Row>,
     found: usize,
@@ -94,7 +94,7 @@ async fn list(visit: Visit, Query(which): Query<Which>) -> Result<Response> {
     render(&visit, &page)
 }
 
-/// How a user can log in.
+/// The names of a user's SCRAM mechanisms.
 pub fn mechanisms(credentials: &[ScramCredential]) -> Vec<&'static str> {
     let names = credentials.iter().map(|own| match own.hash {
         ScramHash::Sha256 => "SCRAM-SHA-256",
@@ -112,24 +112,24 @@ struct New {
 async fn add(visit: Visit, Form(new): Form<New>) -> Result<Response> {
     let name = new.name.trim();
     if name.is_empty() {
-        return Ok(visit.not_done("/ui/access/users", "A user has a name."));
+        return Ok(visit.not_done("/ui/access/users", "Enter a user name."));
     }
     let admin = visit.admin().await?;
     let there = admin.describe_users(Some(&[name.to_owned()])).await?;
     if !there.is_empty() {
-        let text = format!("There is a user {name} already.");
+        let text = format!("User {name} already exists.");
         return Ok(visit.not_done("/ui/access/users", text));
     }
     let hashes = [ScramHash::Sha256, ScramHash::Sha512];
     set_password(&visit, &admin, (name, &new.password), &hashes).await?;
     let place = format!("/ui/access/users/{}", encoded(name));
-    Ok(visit.done(&place, format!("{name} can log in.")))
+    Ok(visit.done(&place, format!("Added user {name}.")))
 }
 
-/// Gives a user a password for these mechanisms.
+/// Sets a user's password for these mechanisms.
 ///
 /// # Errors
-/// When it is none, or others could read it on its way.
+/// Fails if the password is empty or the connection is not private.
 pub async fn set_password(
     visit: &Visit,
     admin: &Admin,
@@ -140,10 +140,10 @@ pub async fn set_password(
         return Err(Trouble::Refused(NOT_PRIVATE.to_owned()));
     }
     if password.is_empty() {
-        let reason = "Without a password nobody can log in.";
+        let reason = "Enter a password.";
         return Err(Trouble::Refused(reason.to_owned()));
     }
-    // A request may name a user once.
+    // A request may name each user only once.
     for hash in hashes {
         let credential = ScramCredential::new(*hash);
         let set: Result<(), Error> = admin.set_password(name, password, credential).await;

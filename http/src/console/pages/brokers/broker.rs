@@ -1,4 +1,4 @@
-//! One broker: how it is, and how the last hour was.
+//! One broker: its status and the last hour's metrics.
 
 use super::{About, Tab, charts, may};
 use crate::console::amounts::{count, counted, size};

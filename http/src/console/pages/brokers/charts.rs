@@ -1,12 +1,12 @@
-//! The last hour of one broker, or of all together.
+//! Charts of the last hour for one broker or the whole cluster.
 
 use crate::console::chart::{Chart, Unit};
 use crate::figures::{Figure, Series, Told};
 
-/// What matters most.
+/// The main charts.
 pub fn main(told: &[&Told]) -> Vec<Chart> {
     let sum = |figure| Series::sum(&all(told, figure));
-    // The slowest broker is what people notice.
+    // Show the slowest broker, because that is what users notice.
     let slowest = |figure| Series::max(&all(told, figure));
     vec![
         Chart::of(
@@ -46,7 +46,7 @@ pub fn main(told: &[&Told]) -> Vec<Chart> {
     ]
 }
 
-/// What is of interest where one broker is looked at.
+/// Additional charts for the page of a single broker.
 pub fn more(told: &Told) -> Vec<Chart> {
     let of = |figure| told.series.get(&figure).cloned().unwrap_or_default();
     vec![

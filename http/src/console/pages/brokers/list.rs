@@ -1,4 +1,4 @@
-//! All brokers.
+//! The list of brokers.
 
 use super::{cluster, states};
 use crate::console::amounts::{counted, size};

@@ -1,4 +1,4 @@
-//! Leadership leaves a broker before it is restarted, and comes back.
+//! Maintenance mode: moves leadership off a broker before a restart, and back afterwards.
 
 use crate::console::{Console, Result, Visit};
 use axum::Router;
@@ -9,7 +9,7 @@ use serde::Deserialize;
 use std::sync::Arc;
 use tidelog_client::{ConfigChange, ConfigResource};
 
-/// The setting of a broker that says so.
+/// The broker setting that enables it.
 const SETTING: &str = "broker.maintenance";
 
 pub fn routes() -> Router<Arc<Console>> {
@@ -36,11 +36,12 @@ async fn switch(
     let (change, done) = match to {
         Switch::On => (
             ConfigChange::Set(SETTING.to_owned(), "true".to_owned()),
-            "hands over what it leads. Once it leads nothing that others could, it can be stopped.",
+            "is transferring leadership. It can be stopped once it leads no partition that \
+             another broker could lead.",
         ),
         Switch::Off => (
             ConfigChange::Delete(SETTING.to_owned()),
-            "may lead again, and gets its share back by itself.",
+            "has left maintenance; leadership will return automatically.",
         ),
     };
     let admin = visit.admin().await?;

@@ -1,5 +1,5 @@
-//! The brokers: all of them in a list, each with pages of its own ([`broker`], [`settings`],
-//! [`setting`], [`maintenance`]), and what moves between them ([`moves`]).
+//! The broker list, the pages of each broker ([`broker`], [`settings`], [`setting`],
+//! [`maintenance`]) and partition reassignments ([`moves`]).
 
 mod broker;
 pub mod charts;
@@ -25,7 +25,7 @@ pub fn routes() -> Router<Arc<Console>> {
         .merge(settings::routes())
 }
 
-/// The part of a broker's pages that is open.
+/// The selected tab of a broker's pages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Tab {
     Figures,
@@ -33,18 +33,18 @@ pub enum Tab {
 }
 
 impl Tab {
-    /// Tab, end of the address behind the broker's own, word.
+    /// Each tab with its URL suffix and label.
     const ALL: [(Tab, &'static str, &'static str); 2] = [
-        (Tab::Figures, "", "Figures"),
+        (Tab::Figures, "", "Metrics"),
         (Tab::Settings, "/settings", "Settings"),
     ];
 }
 
-/// What stands above each of a broker's pages: their field `about`, beside `frame`.
+/// The header of each broker page, held in its `header` field next to `frame`.
 struct About {
     broker: Broker,
     tab: Tab,
-    /// It decides about topics and settings.
+    /// Whether the broker is the controller.
     is_controller: bool,
 }
 
@@ -67,10 +67,10 @@ impl About {
 }
 
 /// # Errors
-/// When whoever looks may not see it.
+/// Fails if the user may not describe the cluster.
 async fn cluster(visit: &Visit) -> Result<Cluster> {
     let seen = visit.console.house.cluster(&visit.person).await;
-    let reason = "Brokers are for those who may describe the cluster.";
+    let reason = "Viewing brokers requires the Describe permission on the cluster.";
     seen.ok_or_else(|| Trouble::Refused(reason.to_owned()))
 }
 
@@ -78,7 +78,7 @@ fn may(visit: &Visit, what: Operation) -> bool {
     visit.may(what, (ResourceKind::Cluster, crate::house::CLUSTER))
 }
 
-/// In what state a broker is: classes of tags, and words.
+/// A broker's states, each as a CSS class and a label.
 fn states(broker: &Broker) -> Vec<(&'static str, &'static str)> {
     let mut states = Vec::new();
     let serves = broker
@@ -86,15 +86,15 @@ fn states(broker: &Broker) -> Vec<(&'static str, &'static str)> {
         .as_ref()
         .is_none_or(|told| told.reasons.is_empty());
     if broker.trouble.is_some() {
-        states.push(("bad", "away"));
+        states.push(("bad", "unreachable"));
     } else if !serves {
-        states.push(("warn", "does not serve yet"));
+        states.push(("warn", "not ready"));
     }
     if broker.in_maintenance {
         states.push(("warn", "maintenance"));
     }
     if broker.is_leaving {
-        states.push(("warn", "is being emptied"));
+        states.push(("warn", "decommissioning"));
     }
     if states.is_empty() {
         states.push(("good", "up"));
@@ -119,9 +119,9 @@ mod tests {
             reasons: vec!["waits".to_owned()],
             ..Told::default()
         });
-        assert_eq!(words(&broker), ["does not serve yet"]);
+        assert_eq!(words(&broker), ["not ready"]);
         broker.trouble = Some("connection refused".to_owned());
         broker.in_maintenance = true;
-        assert_eq!(words(&broker), ["away", "maintenance"]);
+        assert_eq!(words(&broker), ["unreachable", "maintenance"]);
     }
 }

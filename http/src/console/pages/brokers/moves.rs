@@ -1,4 +1,4 @@
-//! Partitions on their way from some brokers to others: how far each is, and how to call one back.
+//! Partition reassignments in progress: shows their progress and cancels them.
 
 use super::may;
 use crate::console::amounts::{counted, size};
@@ -24,7 +24,7 @@ pub fn routes() -> Router<Arc<Console>> {
 
 #[derive(Deserialize)]
 struct Which {
-    /// From 1.
+    /// The page number, from 1.
     page: Option<usize>,
 }
 
@@ -39,7 +39,7 @@ struct Page {
     may_cancel: bool,
 }
 
-/// One partition that moves.
+/// One partition being reassigned.
 struct Row {
     partition: TopicPartition,
     from: String,
@@ -47,7 +47,7 @@ struct Row {
     copied: Option<Copied>,
 }
 
-/// What the brokers that get the partition have of it.
+/// The bytes that the new replicas have copied.
 #[derive(Debug, PartialEq, Eq)]
 struct Copied {
     bytes: i64,
@@ -55,13 +55,13 @@ struct Copied {
 }
 
 impl Copied {
-    /// `None` where nobody tells how much there is, or nobody gets a copy.
+    /// `None` if no existing replica reports its size, or if no replica is being added.
     fn of(partition: &TopicPartition, adding: &[i32], replicas: &[Replica]) -> Option<Copied> {
         let own = replicas.iter().filter(|r| r.partition == *partition);
         let (new, old): (Vec<_>, Vec<_>) = own.partition(|r| adding.contains(&r.broker));
         let whole = old.iter().map(|replica| replica.bytes).max()?;
         let count = adding.len() as i64;
-        // A copy may be ahead of what it is compared with.
+        // A new replica may be ahead of the size that it is compared with.
         let bytes = new.iter().map(|replica| replica.bytes.min(whole)).sum();
         (count > 0).then_some(Copied {
             bytes,
@@ -97,7 +97,7 @@ async fn show(visit: Visit, Query(which): Query<Which>) -> Result<Response> {
         partition: moving.partition,
     });
     let page = Page {
-        frame: visit.frame(Section::Brokers, "Moves of partitions"),
+        frame: visit.frame(Section::Brokers, "Partition reassignments"),
         rows: rows.collect(),
         found,
         page,
@@ -127,7 +127,7 @@ async fn cancel(visit: Visit, Form(asked): Form<Asked>) -> Result<Response> {
     let outcome = outcome.ok_or_else(|| Trouble::Missing(format!("partition {place}")))?;
     let here = "/ui/brokers/moves";
     Ok(match outcome {
-        Ok(()) => visit.done(here, format!("{place} goes back to where it was.")),
+        Ok(()) => visit.done(here, format!("Cancelled the reassignment of {place}.")),
         Err(error) => visit.not_done(here, error.to_string()),
     })
 }
@@ -154,11 +154,11 @@ mod tests {
         };
         assert_eq!(half.percent(), 50);
         assert_eq!(copied(&all), Some(half));
-        // Nobody tells how much there is.
+        // No existing replica reports its size.
         assert_eq!(copied(&all[2..]), None);
-        // Only the order changes.
+        // Only the replica order changes.
         assert_eq!(copied_to(&[], &all), None);
-        let empty = copied(&[replica(1, 0)]).expect("nothing of nothing");
+        let empty = copied(&[replica(1, 0)]).expect("an empty partition has progress");
         assert_eq!(empty.percent(), 100);
     }
 }

@@ -1,4 +1,4 @@
-//! One setting of a broker, to be changed while it runs, or taken back.
+//! Changes or resets one dynamic setting of a broker.
 
 use super::settings::{find, set_by};
 use super::{About, Tab, may};
@@ -27,7 +27,7 @@ struct Page {
     frame: Frame,
     about: About,
     setting: ConfigExplained,
-    /// What was typed before, or the present value.
+    /// The previously submitted value, or the current one.
     value: String,
 }
 
@@ -43,14 +43,14 @@ async fn ask(
     Query(typed): Query<Typed>,
 ) -> Result<Response> {
     if !may(&visit, Operation::AlterConfigs) {
-        let reason = "You may not change the settings of brokers.";
+        let reason = "You are not authorized to change broker settings.";
         return Err(Trouble::Refused(reason.to_owned()));
     }
     let about = About::of(&visit, id, Tab::Settings).await?;
     let settings = find(&visit, &about).await?.into_iter();
     let mut settings = settings.filter(|s| s.entry.name == name && !s.entry.read_only);
     let setting = settings.next();
-    let setting = setting.ok_or_else(|| Trouble::Missing(format!("changeable setting {name}")))?;
+    let setting = setting.ok_or_else(|| Trouble::Missing(format!("dynamic setting {name}")))?;
     let present = || setting.entry.value.clone().unwrap_or_default();
     let page = Page {
         frame: visit.frame(Section::Brokers, format!("{name} of broker {id}")),
@@ -65,10 +65,10 @@ async fn ask(
 struct Asked {
     #[serde(default)]
     value: String,
-    /// `yes`: the broker's own value goes.
+    /// `yes` deletes the override.
     #[serde(default)]
     reset: String,
-    /// `yes`: all brokers without a value of their own get it.
+    /// `yes` changes the cluster-wide default instead.
     #[serde(default)]
     all: String,
 }
@@ -101,10 +101,12 @@ async fn change(
         return Ok(visit.not_done(&again, error.to_string()));
     }
     let done = match change {
-        ConfigChange::Set(_, value) if value.is_empty() => format!("{name} of {whose} is empty."),
-        ConfigChange::Set(_, value) => format!("{name} of {whose} is {value}."),
+        ConfigChange::Set(_, value) if value.is_empty() => {
+            format!("{name} of {whose} is now empty.")
+        }
+        ConfigChange::Set(_, value) => format!("{name} of {whose} is now {value}."),
         ConfigChange::Delete(_) => {
-            format!("{name} of {whose} is what it was without its own value.")
+            format!("{name} of {whose} was reset to its default.")
         }
     };
     Ok(visit.done(&settings, done))

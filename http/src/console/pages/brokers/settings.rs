@@ -1,4 +1,4 @@
-//! What a broker is set to.
+//! A broker's settings.
 
 use super::{About, Tab, may};
 use crate::console::amounts::of_setting;
@@ -19,9 +19,9 @@ pub fn routes() -> Router<Arc<Console>> {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Which {
-    /// Part of the name.
+    /// A substring of the name.
     find: String,
-    /// `all`: also those that are left at their defaults.
+    /// `all` includes settings that have their default value.
     show: String,
 }
 
@@ -39,7 +39,7 @@ async fn show(visit: Visit, Path(id): Path<i32>, Query(which): Query<Which>) -> 
     let about = About::of(&visit, id, Tab::Settings).await?;
     let mut rows = find(&visit, &about).await?;
     let wanted = which.find.trim();
-    // Who looks for one finds it wherever its value comes from.
+    // A search covers all settings, including defaults.
     let has_all = which.show == "all" || !wanted.is_empty();
     rows.retain(|row| {
         let is_set = row.entry.source != ConfigSource::Default;
@@ -55,27 +55,27 @@ async fn show(visit: Visit, Path(id): Path<i32>, Query(which): Query<Which>) -> 
     render(&visit, &page)
 }
 
-/// All settings of a broker, by name.
+/// All settings of a broker, ordered by name.
 pub async fn find(visit: &Visit, about: &About) -> Result<Vec<ConfigExplained>> {
     let id = about.broker.id;
     if about.broker.trouble.is_some() {
-        let reason = format!("Broker {id} is away, and only it knows what it is set to.");
+        let reason = format!("Broker {id} is unreachable, so its settings cannot be read.");
         return Err(Trouble::Refused(reason));
     }
     if !may(visit, Operation::DescribeConfigs) {
-        let reason = "You may not see the settings of brokers.";
+        let reason = "You are not authorized to view broker settings.";
         return Err(Trouble::Refused(reason.to_owned()));
     }
     let admin = visit.admin().await?;
     Ok(admin.explain_configs(&ConfigResource::Broker(id)).await?)
 }
 
-/// Who has set a value.
+/// The label for the source of a value.
 pub fn set_by(source: ConfigSource) -> &'static str {
     match source {
-        ConfigSource::DynamicBroker => "running broker",
-        ConfigSource::DynamicDefaultBroker => "all running brokers",
-        ConfigSource::StaticBroker => "start",
+        ConfigSource::DynamicBroker => "dynamic, this broker",
+        ConfigSource::DynamicDefaultBroker => "dynamic, all brokers",
+        ConfigSource::StaticBroker => "static",
         _ => "default",
     }
 }

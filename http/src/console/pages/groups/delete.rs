@@ -1,4 +1,4 @@
-//! Deleting a group, with all that it knows.
+//! Deletes a group with its offsets.
 
 use super::Subject;
 use crate::console::amounts::counted;
@@ -24,7 +24,7 @@ struct Page {
 
 #[derive(Deserialize)]
 struct Given {
-    /// Typed again, so that it is no slip.
+    /// The group name, typed again as confirmation.
     name: String,
 }
 
@@ -42,11 +42,11 @@ async fn delete(
 ) -> Result<Response> {
     let group = Subject::find(&visit, &name).await?;
     if given.name != name {
-        let text = format!("Nothing is deleted: the name was not {name}.");
+        let text = format!("Nothing was deleted: the name did not match {name}.");
         return Ok(visit.not_done(&group.home(), text));
     }
     let deleted = visit.admin().await?.delete_group(&name).await;
     let list = format!("/ui/{}s", group.word());
-    let text = format!("The {} {name} is deleted.", group.word());
+    let text = format!("Deleted {} {name}.", group.word());
     Ok(group.answer(&visit, deleted, (&list, text)))
 }

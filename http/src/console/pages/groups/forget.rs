@@ -45,7 +45,7 @@ async fn forget(
     let places: Vec<TopicPartition> = places.cloned().collect();
     if places.is_empty() {
         let here = format!("/ui/groups/{}/forget", encoded(&name));
-        return Ok(visit.not_done(&here, "Nothing is changed: choose a topic."));
+        return Ok(visit.not_done(&here, "Nothing was changed: select a topic."));
     }
     let admin = visit.admin().await?;
     let forgotten = match group.is_queue() {

@@ -1,4 +1,4 @@
-//! All consumer groups, a page of them at a time.
+//! The paginated list of consumer groups.
 
 use super::{colour, lag};
 use crate::console::amounts::counted;
@@ -19,7 +19,7 @@ use tidelog_groups::progress::{Bounds, Known, Progress, reads_topics};
 use tokio::time::timeout;
 
 const ROWS: usize = 50;
-/// The page does not wait longer for figures.
+/// The page waits at most this long for statistics.
 const FIGURES_LIMIT: Duration = Duration::from_secs(1);
 
 pub fn routes() -> Router<Arc<Console>> {
@@ -29,14 +29,14 @@ pub fn routes() -> Router<Arc<Console>> {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Which {
-    /// Part of the name.
+    /// A substring of the name.
     find: String,
-    /// From 1.
+    /// The page number, from 1.
     page: Option<usize>,
 }
 
 impl Which {
-    /// Queues have a list of their own.
+    /// Excludes queues, which have their own list.
     fn choose(&self, mut groups: Vec<GroupListing>) -> Vec<GroupListing> {
         let find = self.find.trim().to_lowercase();
         groups.retain(|g| g.kind != SHARE && g.group_id.to_lowercase().contains(&find));
@@ -44,11 +44,11 @@ impl Which {
     }
 }
 
-/// What takes a question to the group's coordinator.
+/// Statistics that require a request to the group's coordinator.
 struct Figures {
     members: usize,
     lag: Option<String>,
-    /// The partition in which most waits.
+    /// The partition with the highest lag.
     worst: Option<Progress>,
 }
 
@@ -74,7 +74,7 @@ impl Row {
         self.figures.as_ref()?.lag.as_deref()
     }
 
-    /// Somebody has not told in time what waits for it.
+    /// Whether the group's lag was not reported in time.
     fn is_late(&self) -> bool {
         let is_told = |figures: &Figures| figures.lag.is_some() || figures.worst.is_none();
         !self.figures.as_ref().is_some_and(is_told) && reads_topics(&self.group)
@@ -91,7 +91,7 @@ impl Row {
 struct Page {
     frame: Frame,
     find: String,
-    /// Address of the list's other pages, up to their number.
+    /// The URL prefix for pagination links.
     base: String,
     rows: Vec<Row>,
     gap: Option<Gap>,
@@ -131,7 +131,7 @@ async fn list(visit: Visit, Query(which): Query<Which>) -> Result<Response> {
     render(&visit, &page)
 }
 
-/// What does not come in time is not there; the list is.
+/// Adds statistics to the rows. Groups are listed even if their statistics time out.
 async fn with_figures(admin: &Admin, groups: Vec<GroupListing>) -> Vec<Row> {
     let reading = groups.iter().filter(|group| reads_topics(group)).cloned();
     let reading: Vec<GroupListing> = reading.collect();

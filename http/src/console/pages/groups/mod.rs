@@ -1,6 +1,5 @@
-//! Consumer groups: [`list`] has all of them, [`one`] how far one has come. What can be changed is
-//! the same for queues, as those are groups, too: [`reset`], [`forget`] and [`delete`] say what will
-//! change, and do it.
+//! Consumer groups: [`list`] shows all of them and [`one`] the progress of one. [`reset`],
+//! [`forget`] and [`delete`] preview and apply changes, also for queues, which are groups too.
 
 mod delete;
 mod forget;
@@ -32,16 +31,16 @@ pub fn routes() -> Router<Arc<Console>> {
         .merge(delete::routes())
 }
 
-/// A group or a queue that something is to be done to.
+/// The group or queue that a change applies to.
 pub struct Subject {
     pub description: GroupDescription,
-    /// Where it goes on, of each partition that it has begun with.
+    /// Its current offset in each partition that has one.
     pub at: Offsets,
 }
 
 impl Subject {
     /// # Errors
-    /// When there is no such group, or whoever looks may not see it.
+    /// Fails if the group does not exist or the user may not describe it.
     pub async fn find(visit: &Visit, name: &str) -> Result<Subject> {
         let admin = visit.admin().await?;
         let description = describe(visit, name).await?;
@@ -71,12 +70,12 @@ impl Subject {
         }
     }
 
-    /// The address of its own page.
+    /// The URL of its page.
     pub fn home(&self) -> String {
         format!("/ui/{}s/{}", self.word(), encoded(self.name()))
     }
 
-    /// Who keeps its offsets from being changed.
+    /// Describes the members that prevent its offsets from being changed, if any.
     pub fn in_use(&self) -> Option<String> {
         let members = &self.description.members;
         let names: BTreeSet<String> = members.iter().map(name_of).collect();
@@ -92,7 +91,7 @@ impl Subject {
         })
     }
 
-    /// How many partitions it has begun with, by topic.
+    /// The number of partitions with an offset, by topic.
     pub fn topics(&self) -> BTreeMap<&str, usize> {
         let mut topics = BTreeMap::new();
         for place in self.at.keys() {
@@ -101,8 +100,8 @@ impl Subject {
         topics
     }
 
-    /// Answers a change of this group that came to `done`: leads to `place` with the text, or back
-    /// to the group with the reason why not.
+    /// Responds to a change of this group: on success redirects to `url` with the text, otherwise
+    /// back to the group with the error.
     pub fn answer(
         &self,
         visit: &Visit,
@@ -116,13 +115,13 @@ impl Subject {
     }
 }
 
-/// What whoever looks may do to a group: buttons for the rest are not there.
+/// The user's permissions on a group; buttons for other actions are hidden.
 #[derive(Debug, Clone, Copy)]
 pub struct May {
-    /// Change its offsets.
+    /// Whether the user may change its offsets.
     pub read: bool,
     pub delete: bool,
-    /// Change its settings.
+    /// Whether the user may change its settings.
     pub alter: bool,
 }
 
@@ -138,7 +137,7 @@ impl May {
 }
 
 /// # Errors
-/// When whoever looks may not see it.
+/// Fails if the user may not describe the group.
 pub async fn describe(visit: &Visit, name: &str) -> Result<GroupDescription> {
     let described = visit.admin().await?.describe_group(name).await;
     described.map_err(|error| match error.code() {
@@ -151,42 +150,42 @@ pub fn missing(name: &str) -> Trouble {
     Trouble::Missing(format!("group {name}"))
 }
 
-/// Why a group was not changed.
+/// The message for a failed change of a group.
 fn refusal(error: &Error, word: &str) -> String {
     match error.code() {
         Some(ErrorCode::NON_EMPTY_GROUP | ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC) => {
-            format!("Nothing is changed: the {word} has members. Stop them first.")
+            format!("Nothing was changed: the {word} has members. Stop them first.")
         }
-        Some(ErrorCode::GROUP_ID_NOT_FOUND) => format!("There is no such {word} any more."),
-        _ => format!("Nothing is changed: {error}."),
+        Some(ErrorCode::GROUP_ID_NOT_FOUND) => format!("The {word} no longer exists."),
+        _ => format!("Nothing was changed: {error}."),
     }
 }
 
-/// A member as people know it.
+/// The display name of a member.
 pub fn name_of(member: &GroupMember) -> String {
     let name = member.instance_id.as_ref().unwrap_or(&member.client_id);
     format!("{name} at {}", host_of(member))
 }
 
-/// Kafka's brokers write a slash before it.
+/// A member's host without the leading slash that Kafka brokers add.
 pub fn host_of(member: &GroupMember) -> &str {
     member.host.trim_start_matches('/')
 }
 
-/// How long ago that was, as exactly as people want to know.
+/// The time since `ms`, rounded to seconds or minutes.
 pub fn since(ms: i64) -> String {
     let ago = (Moment::now().ms() - ms).max(1_000);
     let unit = if ago < 60_000 { 1_000 } else { 60_000 };
     duration(ago / unit * unit)
 }
 
-/// The lag of these partitions as text; none when no partition's lag is known.
+/// The total lag of these partitions as text; `None` if no partition's lag is known.
 pub fn lag(progress: &[Progress]) -> Option<String> {
     let is_partial = progress.iter().any(|one| one.lag.is_none());
     total(progress).map(|sum| at_least(sum, is_partial))
 }
 
-/// How a state is coloured.
+/// The CSS class for a group state.
 pub fn colour(state: &str) -> &'static str {
     match state {
         "Stable" => "good",

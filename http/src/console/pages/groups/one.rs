@@ -1,4 +1,4 @@
-//! One consumer group: who is in it, and how far it has come in each partition.
+//! One consumer group: its members and its progress in each partition.
 
 use super::spans::{by_topic, spans};
 use super::{May, host_of, lag, missing, name_of, since};
@@ -23,9 +23,9 @@ use tidelog_groups::{SHARE, STREAMS};
 use tokio::time::timeout;
 
 const ROWS: usize = 50;
-/// The page does not wait longer for each kind of figures.
+/// The page waits at most this long for each kind of statistics.
 const FIGURES_LIMIT: Duration = Duration::from_secs(2);
-/// Of each partition whose next record is looked at.
+/// The bytes fetched per partition to find its next record.
 const NEXT_BYTES: usize = 16 << 10;
 
 pub fn routes() -> Router<Arc<Console>> {
@@ -34,20 +34,20 @@ pub fn routes() -> Router<Arc<Console>> {
 
 #[derive(Deserialize)]
 struct Which {
-    /// From 1.
+    /// The page number, from 1.
     page: Option<usize>,
 }
 
 struct Row {
     progress: Progress,
-    /// Who reads it, as people know them.
+    /// The display name of the assigned member.
     reader: Option<String>,
-    /// When the next record was written.
+    /// The timestamp of the next record.
     next: Option<Moment>,
 }
 
 impl Row {
-    /// For how long that record has waited.
+    /// How long the next record has been waiting.
     fn age(&self) -> Option<String> {
         Some(since(self.next?.ms()))
     }
@@ -60,10 +60,10 @@ struct Page {
     group: GroupDescription,
     may: May,
     lag: Option<String>,
-    /// The same in the last hour, where the group is one of those furthest behind.
+    /// The lag over the last hour; only available for the groups with the highest lag.
     lately: Option<Chart>,
     rows: Vec<Row>,
-    /// Partitions of the group's topics that nobody reads, by topic.
+    /// Unassigned partitions of the group's topics, by topic.
     unread: BTreeMap<String, String>,
     found: usize,
     base: String,
@@ -134,7 +134,7 @@ async fn rows(admin: &Admin, group: &GroupDescription, shown: Vec<Progress>) -> 
     rows.collect()
 }
 
-/// When the next record of each partition was written in which some wait.
+/// The timestamp of the next record in each partition with lag.
 async fn next_written(admin: &Admin, shown: &[Progress]) -> HashMap<TopicPartition, Moment> {
     let mut topics: BTreeMap<&str, Vec<(i32, i64)>> = BTreeMap::new();
     for one in shown.iter().filter(|one| one.lag > Some(0)) {
@@ -162,7 +162,7 @@ async fn next_written(admin: &Admin, shown: &[Progress]) -> HashMap<TopicPartiti
     written
 }
 
-/// Partitions of the group's topics that no member reads, while it has some.
+/// The unassigned partitions of the group's topics; empty if the group has no members.
 async fn unread(
     admin: &Admin,
     group: &GroupDescription,

@@ -1,5 +1,5 @@
-//! Setting a group back or forth: what would change in each partition, and then the change, which
-//! is exactly that.
+//! Resets a group's offsets: previews the change in each partition, then applies exactly that
+//! change.
 
 mod wish;
 
@@ -21,14 +21,14 @@ use tidelog_groups::position::Position;
 use tidelog_groups::reset::{self, Goal, Plan, Step, progress};
 use wish::{To, Wish};
 
-/// More partitions are counted, and not shown one by one.
+/// Partitions beyond this number are counted but not listed.
 const ROWS_MAX: usize = 500;
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new().route("/ui/groups/{group}/reset", get(ask).post(change))
 }
 
-/// What would change.
+/// A planned reset.
 struct Change {
     plan: Plan,
     is_queue: bool,
@@ -43,22 +43,22 @@ impl Change {
         self.plan.len().saturating_sub(ROWS_MAX)
     }
 
-    /// What it means for the records of a partition.
+    /// Describes the effect on the records of one partition.
     fn effect(&self, step: &Step) -> String {
         let again = if self.is_queue {
-            "handed out again"
+            "redelivered"
         } else {
             "read again"
         };
         match step.from.map(|from| step.to - from) {
-            None => "begins here".to_owned(),
-            Some(0) => "stays".to_owned(),
+            None => "starts here".to_owned(),
+            Some(0) => "unchanged".to_owned(),
             Some(by @ 1..) => format!("{} skipped", count(by)),
             Some(by) => format!("{} {again}", count(-by)),
         }
     }
 
-    /// The same of all together.
+    /// Describes the effect on all partitions.
     fn summary(&self) -> String {
         let moves = self
             .plan
@@ -72,7 +72,7 @@ impl Change {
             }
         }
         let again = if self.is_queue {
-            "handed out again"
+            "redelivered"
         } else {
             "read again"
         };
@@ -82,8 +82,10 @@ impl Change {
         let parts: Vec<String> = parts.collect();
         let changed = self.plan.values().filter(|step| step.from != Some(step.to));
         match changed.count() {
-            0 => "Nothing: the group is there already.".to_owned(),
-            changed if parts.is_empty() => format!("{} begun.", counted(changed, "partition")),
+            0 => "No change: the group is already at these offsets.".to_owned(),
+            changed if parts.is_empty() => {
+                format!("Initial offsets for {}.", counted(changed, "partition"))
+            }
             changed => format!(
                 "{}, in {}.",
                 parts.join(" and "),
@@ -96,7 +98,7 @@ impl Change {
         self.plan.values().all(|step| step.from == Some(step.to))
     }
 
-    /// As the form sends it back: a partition a line.
+    /// The plan as the form submits it, one partition per line.
     fn text(&self) -> String {
         self.plan
             .iter()
@@ -107,7 +109,7 @@ impl Change {
     }
 }
 
-/// Reads what [`Change::text`] has written.
+/// Parses the output of [`Change::text`].
 fn read(text: &str) -> Option<Offsets> {
     let lines = text.lines().map(|line| {
         let mut words = line.split_whitespace();
@@ -156,15 +158,15 @@ async fn ask(
     render(&visit, &page)
 }
 
-/// None as long as nothing is wished for.
+/// Plans the reset; `None` until a target has been selected.
 ///
 /// # Errors
-/// Why it cannot be, for people.
+/// Returns a message for the user.
 async fn plan(visit: &Visit, group: &Subject, wish: &Wish) -> Result<Option<Change>, String> {
     let Some(to) = wish.to()? else {
         return Ok(None);
     };
-    let admin = visit.admin().await.map_err(|_| "No broker answers.")?;
+    let admin = visit.admin().await.map_err(|_| "No broker is reachable.")?;
     let goal = match to {
         To::At(position) => Goal::At(position),
         To::Group(other) => Goal::As(other_group(&admin, &other).await?),
@@ -173,7 +175,7 @@ async fn plan(visit: &Visit, group: &Subject, wish: &Wish) -> Result<Option<Chan
     let planned = reset::plan(&admin, &places.map_err(told)?, &group.at, &goal).await;
     let plan = planned.map_err(told)?;
     if plan.is_empty() {
-        return Err("There is no offset to change: choose other topics.".to_owned());
+        return Err("There are no offsets to change: select other topics.".to_owned());
     }
     Ok(Some(Change {
         plan,
@@ -194,8 +196,8 @@ async fn other_group(admin: &Admin, other: &str) -> Result<Offsets, String> {
     }
 }
 
-/// Whole topics: those that are chosen, else all that the group knows, or that the other group does
-/// which it is to follow.
+/// The partitions to reset: those of the selected topics, or else of all topics of the group or of
+/// the source group.
 async fn places(
     admin: &Admin,
     group: &Subject,
@@ -231,12 +233,13 @@ async fn change(
     Form(given): Form<Given>,
 ) -> Result<Response> {
     let offsets = read(&given.plan).filter(|offsets| !offsets.is_empty());
-    let offsets = offsets.ok_or_else(|| Trouble::Refused("No offsets are given.".to_owned()))?;
+    let offsets =
+        offsets.ok_or_else(|| Trouble::Refused("No offsets were submitted.".to_owned()))?;
     let group = Subject::find(&visit, &name).await?;
     let admin = visit.admin().await?;
     let done = reset::execute(&admin, &name, &group.description.kind, &offsets).await;
     let partitions = counted(offsets.len(), "partition");
-    let text = format!("{name} goes on at the chosen offsets of {partitions}.");
+    let text = format!("Reset the offsets of {name} in {partitions}.");
     Ok(group.answer(&visit, done, (&group.home(), text)))
 }
 
@@ -266,7 +269,7 @@ mod tests {
     fn a_change_says_what_becomes_of_the_records() {
         let change = change(&[(Some(2_000), 500), (Some(5), 7), (Some(4), 4), (None, 0)]);
         let effects = change.rows().map(|(_, step)| change.effect(step));
-        let expected = ["1,500 read again", "2 skipped", "stays", "begins here"];
+        let expected = ["1,500 read again", "2 skipped", "unchanged", "starts here"];
         assert_eq!(effects.collect::<Vec<_>>(), expected);
         let summary = "1,500 records read again and 2 records skipped, in 3 partitions.";
         assert_eq!(change.summary(), summary);

@@ -1,4 +1,4 @@
-//! Many partitions in few words.
+//! Formats sets of partitions compactly, as ranges.
 
 use std::collections::BTreeMap;
 use tidelog_client::TopicPartition;
@@ -20,7 +20,7 @@ pub fn spans(numbers: impl IntoIterator<Item = i32>) -> String {
     runs.collect::<Vec<_>>().join(", ")
 }
 
-/// Topics, each with its partitions as [`spans`] tells them.
+/// Each topic with its partitions formatted by [`spans`].
 pub fn by_topic<'a>(
     places: impl IntoIterator<Item = &'a TopicPartition>,
 ) -> BTreeMap<&'a str, String> {

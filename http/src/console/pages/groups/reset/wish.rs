@@ -1,15 +1,15 @@
-//! Where a group is to go on, as the form of its page says it.
+//! The form that selects the target of an offset reset.
 
 use std::collections::BTreeSet;
 use tidelog_client::StartPosition;
 use tidelog_groups::position::{Position, position};
 
-/// What was filled in. Nothing of it is lost when some of it is wrong.
+/// The submitted fields, kept as text so that none is lost when one is invalid.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Wish {
-    /// None: all.
+    /// Empty for all topics.
     pub topics: BTreeSet<String>,
-    /// The kind of place that was chosen; empty at first.
+    /// The selected kind of target; initially empty.
     pub to: String,
     pub time: String,
     pub by: String,
@@ -20,7 +20,7 @@ pub struct Wish {
 #[derive(Debug, PartialEq, Eq)]
 pub enum To {
     At(Position),
-    /// Where that group is.
+    /// The offsets of another group.
     Group(String),
 }
 
@@ -46,10 +46,10 @@ impl Wish {
         self.topics.contains(topic)
     }
 
-    /// None as long as nothing is chosen.
+    /// The reset target; `None` until one is selected.
     ///
     /// # Errors
-    /// What is to be written instead.
+    /// Returns a message that describes the expected input.
     pub fn to(&self) -> Result<Option<To>, String> {
         let to = match &*self.to {
             "" => return Ok(None),
@@ -59,13 +59,13 @@ impl Wish {
             "by" => by(&self.by)?,
             "offset" => match self.offset.parse() {
                 Ok(offset @ 0..) => Position::At(StartPosition::Offset(offset)),
-                _ => return Err("An offset is a number from 0 on.".to_owned()),
+                _ => return Err("Enter an offset of 0 or more.".to_owned()),
             },
             "group" if self.group.is_empty() => {
-                return Err("Write the name of the other group.".to_owned());
+                return Err("Enter the name of the other group.".to_owned());
             }
             "group" => return Ok(Some(To::Group(self.group.clone()))),
-            _ => return Err("Choose where the group is to go on.".to_owned()),
+            _ => return Err("Select a position to reset to.".to_owned()),
         };
         Ok(Some(To::At(to)))
     }
@@ -79,7 +79,7 @@ fn time(text: &str) -> Result<Position, String> {
             Position::Ago(_) | Position::At(StartPosition::Timestamp(_))
         )
     };
-    let wrong = "Write a time such as 2026-12-20 13:30, which is in UTC, or a time ago such as 2h.";
+    let wrong = "Enter a UTC time such as 2026-12-20 13:30, or a duration ago such as 2h.";
     place.filter(is_time).ok_or_else(|| wrong.to_owned())
 }
 
@@ -87,7 +87,7 @@ fn by(text: &str) -> Result<Position, String> {
     match text.parse::<i64>() {
         Ok(count @ 1..) => Ok(Position::Forward(count)),
         Ok(count @ ..=-1) if count > i64::MIN => Ok(Position::Back(-count)),
-        _ => Err("Write how many records, such as -100 to read the last 100 again.".to_owned()),
+        _ => Err("Enter a number of records, such as -100 to read the last 100 again.".to_owned()),
     }
 }
 
