@@ -3,7 +3,7 @@
 
 use super::der::{OCTET_STRING, Reader, element};
 
-/// The bit of a tag that says that the content consists of elements.
+/// The tag bit that marks content consisting of nested elements.
 const CONSTRUCTED: u8 = 0x20;
 const INDEFINITE_LENGTH: u8 = 0x80;
 const END_OF_CONTENTS: &[u8] = &[0, 0];

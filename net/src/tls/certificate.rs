@@ -14,9 +14,9 @@ pub struct Certificate<'a> {
     pub subject: &'a [u8],
     /// `SubjectPublicKeyInfo`, in DER.
     pub public_key: &'a [u8],
-    /// Start of the validity period, in seconds since 1970.
+    /// Start of the validity period, in seconds since the Unix epoch.
     pub valid_from: i64,
-    /// End of the validity period, in seconds since 1970.
+    /// End of the validity period, in seconds since the Unix epoch.
     pub expires_at: i64,
     der: &'a [u8],
 }
@@ -37,7 +37,7 @@ impl<'a> Certificate<'a> {
         })
     }
 
-    /// Whether `now`, in seconds since 1970, is within the validity period.
+    /// Whether `now`, in seconds since the Unix epoch, is within the validity period.
     pub fn is_valid_at(&self, now: i64) -> bool {
         (self.valid_from..=self.expires_at).contains(&now)
     }

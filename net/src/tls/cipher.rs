@@ -1,5 +1,5 @@
-//! What passwords protect in PKCS #8 and PKCS #12: encrypted by PBES2 (RFC 8018), or by the older
-//! ways of RFC 7292, in which `keytool` and OpenSSL wrote their files for decades.
+//! Password-based decryption for PKCS #8 and PKCS #12: PBES2 (RFC 8018), and the legacy schemes of
+//! RFC 7292 that `keytool` and OpenSSL used for decades.
 
 use super::ber;
 use super::der::{OBJECT_ID, OCTET_STRING, Reader, SEQUENCE};
@@ -12,25 +12,25 @@ use ring::digest::{self, SHA1_FOR_LEGACY_USE_ONLY, SHA256, SHA384, SHA512};
 use ring::pbkdf2;
 use std::num::NonZeroU32;
 
-/// More would keep a broker from its start for minutes; files have some ten thousand.
+/// More iterations would delay broker startup by minutes. Typical files use tens of thousands.
 const ITERATIONS_MAX: u32 = 10_000_000;
 
 const PBES2: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 5, 13];
 const PBKDF2: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 5, 12];
-/// Of the older ways, which differ in their last number.
+/// OID prefix of the legacy schemes, which differ in the last arc.
 const PBES1: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 12, 1];
 const SHA1_AND_3DES: u8 = 3;
 const SHA1_AND_RC2_128: u8 = 5;
 const SHA1_AND_RC2_40: u8 = 6;
 const DES_EDE3_CBC: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 3, 7];
-/// The key's size is in the last number.
+/// OID prefix of AES-CBC. The last arc gives the key size.
 const AES_CBC: &[u8] = &[0x60, 0x86, 0x48, 1, 0x65, 3, 4, 1];
 
 pub const WRONG_PASSWORD: &str = "the password is wrong";
-const UNKNOWN: &str = "it is encrypted in a way that is not known here: make it anew with AES-256";
-const DAMAGED: &str = "it is damaged";
+const UNKNOWN: &str = "unsupported encryption algorithm: export the file again with AES-256";
+const DAMAGED: &str = "the encrypted data is corrupt";
 
-/// What a password is turned into a key for; the numbers are the standard's.
+/// The purpose of a derived key, with the IDs of RFC 7292.
 #[derive(Debug, Clone, Copy)]
 pub enum Purpose {
     Encryption = 1,
@@ -38,13 +38,13 @@ pub enum Purpose {
     Integrity = 3,
 }
 
-/// Decrypts one element; `algorithm` is the content of an `AlgorithmIdentifier`.
+/// Decrypts one element. `algorithm` is the content of an `AlgorithmIdentifier`.
 ///
 /// # Errors
-/// When the password is wrong, or the algorithm not known.
+/// Fails if the password is wrong or the algorithm is unsupported.
 pub fn decrypt(algorithm: &[u8], data: &[u8], password: &str) -> Result<Vec<u8>, String> {
     let plain = decrypt_bytes(algorithm, data, password)?;
-    // Of 256 wrong passwords one gives bytes that end as they should.
+    // One in 256 wrong passwords yields valid padding, so check the structure too.
     match ber::normalize(&plain) {
         Some((der, [])) => Ok(der),
         _ => Err(WRONG_PASSWORD.to_owned()),
@@ -80,10 +80,11 @@ fn salt_and_iterations<'a>(parameters: &mut Reader<'a>) -> Result<(&'a [u8], Non
 }
 
 /// # Errors
-/// When a file asks for more work than it is worth.
+/// Fails if the iteration count is zero or exceeds the limit.
 pub fn bounded(iterations: u32) -> Result<NonZeroU32, String> {
     let iterations = NonZeroU32::new(iterations).filter(|n| n.get() <= ITERATIONS_MAX);
-    iterations.ok_or_else(|| format!("its password takes more than {ITERATIONS_MAX} iterations"))
+    iterations
+        .ok_or_else(|| format!("the key derivation needs more than {ITERATIONS_MAX} iterations"))
 }
 
 fn decrypt_pbes2(
@@ -98,7 +99,7 @@ fn decrypt_pbes2(
     }
     let mut derivation = derivation.inside(SEQUENCE).ok_or(DAMAGED)?;
     let (salt, iterations) = salt_and_iterations(&mut derivation)?;
-    // The key's length follows from the cipher.
+    // Skip the key length, which the cipher determines.
     derivation.optional(super::der::INTEGER);
     let hash = match derivation.optional(SEQUENCE) {
         None => pbkdf2::PBKDF2_HMAC_SHA1,
@@ -126,7 +127,7 @@ fn decrypt_pbes2(
     }
 }
 
-/// Decrypts by blocks of which each depends on the one before.
+/// Decrypts in CBC mode and removes the padding.
 fn cbc<C: BlockDecryptMut + BlockCipher + KeyInit>(
     key: &[u8],
     iv: &[u8],
@@ -141,7 +142,7 @@ fn cbc<C: BlockDecryptMut + BlockCipher + KeyInit>(
     Ok(data)
 }
 
-/// The hash of that name (an object id).
+/// The hash algorithm with the OID `name`.
 pub fn hash(name: &[u8]) -> Option<&'static digest::Algorithm> {
     match name {
         [0x2b, 14, 3, 2, 26] => Some(&SHA1_FOR_LEGACY_USE_ONLY),
@@ -152,7 +153,7 @@ pub fn hash(name: &[u8]) -> Option<&'static digest::Algorithm> {
     }
 }
 
-/// Makes a key of a password (RFC 7292, appendix B.2).
+/// Derives a key from a password (RFC 7292, appendix B.2).
 pub fn pkcs12_key(
     hash: &'static digest::Algorithm,
     password: &str,
@@ -162,7 +163,7 @@ pub fn pkcs12_key(
     length: usize,
 ) -> Vec<u8> {
     let block = hash.block_len();
-    // Whole blocks, filled by repetition.
+    // Repeats the bytes to fill whole blocks.
     let fill = |bytes: &[u8]| -> Vec<u8> {
         let length = bytes.len().next_multiple_of(block);
         bytes.iter().copied().cycle().take(length).collect()

@@ -1,4 +1,4 @@
-//! Handshakes with servers.
+//! The client side of TLS handshakes.
 
 use super::reasons::reason;
 use super::server::{Offer, provider, versions};
@@ -12,15 +12,16 @@ use tokio_rustls::rustls::client::Resumption;
 use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::sign::SingleCertAndKey;
 
-/// Opens encrypted connections to servers that ask for a certificate.
+/// Opens encrypted connections to servers that request a client certificate.
 #[derive(Clone)]
 pub struct Connector(Arc<ClientConfig>);
 
 impl Connector {
-    /// Shows to servers what clients are offered, and trusts them as it trusts clients.
+    /// Creates a connector that presents the identity of `options`, and verifies servers with its
+    /// truststore for clients.
     ///
     /// # Errors
-    /// When no version goes with any of the cipher suites.
+    /// Fails if no protocol version is compatible with any of the cipher suites.
     pub fn new(offer: &Offer) -> Result<Connector, String> {
         let trusted = offer.client_auth.as_ref();
         let trusted = trusted.map(|auth| auth.authorities.clone());
@@ -31,19 +32,20 @@ impl Connector {
             .dangerous()
             .with_custom_certificate_verifier(trusted.unwrap_or_default().server_verifier())
             .with_client_cert_resolver(Arc::new(key));
-        // Who goes on with an older session shows no certificate.
+        // A resumed session presents no certificate.
         config.resumption = Resumption::disabled();
         Ok(Connector(Arc::new(config)))
     }
 
-    /// Shakes hands with the server of that name or IP address. With TLS 1.3 this ends before the
-    /// server has looked at the certificate: only what it says next tells whether it takes that.
+    /// Performs the handshake with the server of that host name or IP address. With TLS 1.3 this
+    /// returns before the server has verified the client certificate, so a rejection shows only in
+    /// the next read.
     ///
     /// # Errors
-    /// Why there is no connection.
+    /// Returns the reason why the handshake failed.
     pub async fn connect(&self, host: &str, stream: Stream) -> Result<Stream, String> {
         let name = ServerName::try_from(host.to_owned());
-        let name = name.map_err(|_| format!("{host} cannot stand in a certificate"))?;
+        let name = name.map_err(|_| format!("{host} is not a valid TLS server name"))?;
         let stream = BufReader::with_capacity(READ_AHEAD_BYTES, stream);
         let shaken = TlsConnector::from(self.0.clone())
             .connect_with(name, stream, |session| {

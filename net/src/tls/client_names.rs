@@ -1,4 +1,4 @@
-//! Whom a client's certificate names, and whether somebody of that name is let in.
+//! Extracts the subject of a client certificate and checks whether it is admitted.
 
 use super::certificate::Certificate;
 use super::name;
@@ -12,16 +12,16 @@ use tokio_rustls::rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme,
 };
 
-/// Says whether a client of this name is let in.
+/// Decides whether a client with this subject name is admitted.
 pub type Admits = dyn Fn(&str) -> bool + Send + Sync;
 
 tokio::task_local! {
-    /// What is known of the certificate that the client of this handshake has shown. When it is
-    /// refused, nothing else tells whose it was.
+    /// Describes the certificate that the client presented in this handshake. A failed handshake
+    /// does not otherwise reveal it.
     static SHOWN: RefCell<Option<String>>;
 }
 
-/// Runs a handshake. Returns what it does, and whose certificate was shown in it.
+/// Runs a handshake. Returns its result and the subject of the presented certificate.
 pub async fn noting<T>(handshake: impl Future<Output = T>) -> (T, Option<String>) {
     let noted = async {
         let done = handshake.await;
@@ -30,12 +30,12 @@ pub async fn noting<T>(handshake: impl Future<Output = T>) -> (T, Option<String>
     SHOWN.scope(RefCell::default(), noted).await
 }
 
-/// The name in a certificate.
+/// The subject name of a certificate.
 pub fn of(certificate: &CertificateDer<'_>) -> Option<String> {
     name::text(Certificate::read(certificate)?.subject)
 }
 
-/// Checks certificates as another does, and then their names.
+/// Delegates certificate verification, then checks the subject name.
 pub struct NameCheck {
     pub certificates: Arc<dyn ClientCertVerifier>,
     pub admits: Arc<Admits>,
@@ -69,9 +69,9 @@ impl ClientCertVerifier for NameCheck {
         let name = of(end_entity);
         let version = Certificate::read(end_entity).map_or(0, |c| c.version);
         let _ = SHOWN.try_with(|shown| {
-            let name = name.as_deref().unwrap_or("a name that cannot be read");
+            let name = name.as_deref().unwrap_or("an unreadable subject");
             let hint = match version {
-                1 => ", in version 1 of X.509, which is refused: make it anew with extensions",
+                1 => ", in X.509 version 1, which is not accepted: reissue it with extensions",
                 _ => "",
             };
             shown.replace(Some(format!("{name}{hint}")))

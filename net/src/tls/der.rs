@@ -1,4 +1,4 @@
-//! ASN.1's distinguished encoding rules (X.690), as far as names, keys and keystores use them.
+//! The subset of ASN.1 DER (X.690) that names, keys and keystores use.
 
 pub const INTEGER: u8 = 0x02;
 pub const BIT_STRING: u8 = 0x03;
@@ -8,21 +8,21 @@ pub const UTF8_STRING: u8 = 0x0c;
 pub const SEQUENCE: u8 = 0x30;
 pub const SET: u8 = 0x31;
 
-/// The tag of something that is `[number]` in its definition, and has elements in it.
+/// The tag of a constructed, context-specific element `[number]`.
 pub const fn context(number: u8) -> u8 {
     0xa0 | number
 }
 
-/// One value.
+/// One encoded value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Element<'a> {
     pub tag: u8,
     pub content: &'a [u8],
-    /// With tag and length.
+    /// The complete encoding, including tag and length.
     pub whole: &'a [u8],
 }
 
-/// Reads one element after the other. Whatever is not well-formed is `None`.
+/// Reads elements sequentially. Malformed input yields `None`.
 #[derive(Debug, Clone, Copy)]
 pub struct Reader<'a> {
     rest: &'a [u8],
@@ -37,7 +37,7 @@ impl<'a> Reader<'a> {
         self.rest.is_empty()
     }
 
-    /// The tag of the next element, which stays to be read.
+    /// The tag of the next element, without consuming it.
     pub fn peek(&self) -> Option<u8> {
         self.rest.first().copied()
     }
@@ -46,7 +46,7 @@ impl<'a> Reader<'a> {
     pub fn take(&mut self) -> Option<Element<'a>> {
         let (&tag, after) = self.rest.split_first()?;
         let (&first, mut after) = after.split_first()?;
-        // Tags of more bytes are in none of the formats that are read here.
+        // None of the supported formats uses multi-byte tags.
         if tag & 0x1f == 0x1f {
             return None;
         }
@@ -67,22 +67,22 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// The content of the next element, which has this tag.
+    /// The content of the next element, which must have this tag.
     pub fn expect(&mut self, tag: u8) -> Option<&'a [u8]> {
         self.take().filter(|e| e.tag == tag).map(|e| e.content)
     }
 
-    /// The elements within the next one, which has this tag.
+    /// A reader for the children of the next element, which must have this tag.
     pub fn inside(&mut self, tag: u8) -> Option<Reader<'a>> {
         self.expect(tag).map(Reader::new)
     }
 
-    /// The next element if it has this tag; otherwise it stays to be read.
+    /// The content of the next element if it has this tag. Otherwise nothing is consumed.
     pub fn optional(&mut self, tag: u8) -> Option<&'a [u8]> {
         (self.peek() == Some(tag)).then(|| self.expect(tag))?
     }
 
-    /// A number that is not negative.
+    /// Reads a non-negative integer.
     pub fn number(&mut self) -> Option<u32> {
         let bytes = self.expect(INTEGER)?;
         let bytes = bytes.strip_prefix(&[0]).unwrap_or(bytes);
@@ -91,7 +91,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// An element of these parts.
+/// Encodes an element whose content is the concatenation of `parts`.
 pub fn element(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     let length: usize = parts.iter().map(|part| part.len()).sum();
     let mut bytes = vec![tag];

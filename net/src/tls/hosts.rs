@@ -1,16 +1,17 @@
-//! Which hosts a certificate stands for.
+//! Matches host names against a certificate.
 
 use super::certificate::Certificate;
 use tokio_rustls::rustls::client::verify_server_name;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::rustls::server::ParsedCertificate;
 
-/// The hosts that somebody's certificate names; none where none was shown.
+/// The hosts that a certificate names. Empty if no certificate was presented.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Hosts(pub(super) Option<CertificateDer<'static>>);
 
 impl Hosts {
-    /// Whether a client would take the certificate for that of a server of this name or IP address.
+    /// Whether a client would accept the certificate for a server with this host name or IP
+    /// address.
     pub fn include(&self, host: &str) -> bool {
         let parsed = self.0.as_ref().map(ParsedCertificate::try_from);
         let (Some(Ok(certificate)), Ok(name)) = (parsed, ServerName::try_from(host)) else {
@@ -19,7 +20,8 @@ impl Hosts {
         verify_server_name(&certificate, &name).is_ok()
     }
 
-    /// Whether one of them is `host` or, where that is `*.DOMAIN`, stands right below the domain.
+    /// Whether the certificate is valid for `host` or, if `host` is `*.DOMAIN`, names a host
+    /// directly below that domain.
     pub fn fit(&self, host: &str) -> bool {
         let Some(domain) = host.strip_prefix('*') else {
             return self.include(host);
@@ -31,7 +33,7 @@ impl Hosts {
         domain.starts_with('.') && self.names().iter().any(is_below)
     }
 
-    /// Their names and IP addresses, in small letters.
+    /// The host names, in lower case, and IP addresses.
     pub fn names(&self) -> Vec<String> {
         let certificate = self.0.as_ref().and_then(|der| Certificate::read(der));
         certificate.map_or_else(Vec::new, |c| c.hosts())
@@ -46,7 +48,7 @@ mod tests {
 
     #[test]
     fn a_certificate_stands_for_the_hosts_that_it_names() {
-        let authority = Authority::new("CA").expect("an authority");
+        let authority = Authority::new("CA").expect("a CA");
         let hosts = |names: &[&str]| {
             let certified = authority.certify_hosts("broker", 2020..2090, names);
             let pem = certified.expect("a certificate").certificate;
@@ -75,7 +77,7 @@ mod tests {
             assert_eq!(one.fit(domain), expected, "{domain}");
             assert_eq!(all.fit(domain), expected, "{domain}");
         }
-        // Whatever is damaged, nothing panics.
+        // No corruption causes a panic.
         let whole = one.0.as_ref().expect("a certificate");
         for at in 0..whole.len() {
             let mut damaged = whole.to_vec();

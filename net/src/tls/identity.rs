@@ -1,4 +1,4 @@
-//! What a server shows: a certificate, those that vouch for it, and the key it belongs to.
+//! A server's identity: its certificate chain and private key.
 
 use super::certificate::Certificate;
 use super::der::{self, INTEGER, OCTET_STRING, Reader, SEQUENCE, context, element};
@@ -13,37 +13,38 @@ use tokio_rustls::rustls::crypto::ring::sign::any_supported_type;
 use tokio_rustls::rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer, UnixTime};
 use tokio_rustls::rustls::sign::{CertifiedKey, SigningKey};
 
-/// A key with its certificates.
+/// A private key with its certificate chain.
 #[derive(Debug, Clone)]
 pub struct Identity {
     pub(super) key: Arc<CertifiedKey>,
-    /// When the first of its certificates expires, in seconds since 1970.
+    /// The earliest expiry in the chain, in seconds since the Unix epoch.
     pub(super) expires_at: i64,
 }
 
 impl Identity {
-    /// As [`Identity::at`], for the current time.
+    /// Like [`Identity::at`], for the current time.
     ///
     /// # Errors
-    /// What is missing in the store.
+    /// Describes what the store lacks.
     pub fn of(store: &Store) -> Result<Identity, String> {
         Identity::at(store, UnixTime::now().as_secs().cast_signed())
     }
 
-    /// Selects a key and its certificate chain from a store, whatever their order. Certificates that
-    /// are valid at `now`, in seconds since 1970, are preferred; then the first key; then its
-    /// certificate that expires last.
+    /// Selects a key and its certificate chain from a store, whatever their order. Prefers
+    /// certificates that are valid at `now`, in seconds since the Unix epoch; then the first key;
+    /// then its certificate that expires last.
     ///
     /// # Errors
-    /// What is missing in the store.
+    /// Describes what the store lacks.
     pub fn at(store: &Store, now: i64) -> Result<Identity, String> {
         if store.keys.is_empty() {
-            return Err("there is no private key in it".to_owned());
+            return Err("the keystore contains no private key".to_owned());
         }
         if store.certificates.is_empty() {
-            return Err("there is no certificate in it".to_owned());
+            return Err("the keystore contains no certificate".to_owned());
         }
-        let read = |der| Certificate::read(der).ok_or("a certificate in it is damaged");
+        let read =
+            |der| Certificate::read(der).ok_or("the keystore contains a corrupt certificate");
         let all = store.certificates.iter().map(|der| read(der));
         let all = all.collect::<Result<Vec<_>, _>>()?;
         let mut pairs = Vec::new();
@@ -58,10 +59,10 @@ impl Identity {
         let Some((_, leaf, key)) = pairs.into_iter().min_by_key(|(rank, ..)| *rank) else {
             let is_known = store.keys.iter().any(|key| any_supported_type(key).is_ok());
             return Err(if is_known {
-                "none of its certificates belongs to its private key".to_owned()
+                "no certificate in the keystore matches its private key".to_owned()
             } else {
-                "its private key cannot be used, or no certificate belongs to it: keys are RSA from \
-                 2048 bits on, ECDSA with P-256 or P-384, or Ed25519"
+                "the private key is unsupported or matches no certificate; supported keys are \
+                 RSA from 2048 bits, ECDSA with P-256 or P-384, and Ed25519"
                     .to_owned()
             });
         };
@@ -85,10 +86,10 @@ impl Identity {
     }
 
     /// Checks what every client checks, whichever CAs it trusts: the validity periods at `now`, in
-    /// seconds since 1970, and the extended key usage.
+    /// seconds since the Unix epoch, and the extended key usage.
     ///
     /// # Errors
-    /// Why clients would reject the certificate chain.
+    /// Returns the reason why clients would reject the certificate chain.
     pub fn check_as_server(&self, now: i64) -> Result<(), String> {
         let (leaf, issuers) = (&self.key.cert[0], &self.key.cert[1..]);
         check_usable(leaf, Role::Server, unix_time(now)).map_err(|error| explain(&error))?;
@@ -106,7 +107,7 @@ impl Identity {
     /// Checks that a server with this truststore accepts the identity from a client at `now`.
     ///
     /// # Errors
-    /// Why the server would reject it.
+    /// Returns the reason why the server would reject it.
     pub fn check_as_client(&self, trusted: &TrustStore, now: i64) -> Result<(), String> {
         let (leaf, issuers) = (&self.key.cert[0], &self.key.cert[1..]);
         let verifier = trusted.clone().client_verifier(true);
@@ -132,7 +133,8 @@ fn chain(leaf: usize, all: &[Certificate<'_>], now: i64) -> Vec<usize> {
     let mut last = leaf;
     while all[last].issuer != all[last].subject {
         let wanted = all[last].issuer;
-        // Several may have the same name. Of the valid ones, people write the right one next.
+        // Several certificates may share a subject. Among the valid ones, prefer the next in the
+        // file, where the issuer usually is.
         let others = (last + 1..all.len()).chain(0..last);
         let named = others.filter(|at| all[*at].subject == wanted && !chain.contains(at));
         match named.min_by_key(|at| !all[*at].is_valid_at(now)) {
@@ -144,7 +146,7 @@ fn chain(leaf: usize, all: &[Certificate<'_>], now: i64) -> Vec<usize> {
     chain
 }
 
-/// What signs with `key`, if that belongs to `public_key`.
+/// The signing key for `key`, if it matches `public_key`.
 fn signing_key(key: &PrivateKeyDer<'static>, public_key: &[u8]) -> Option<Arc<dyn SigningKey>> {
     let belongs = |key: &Arc<dyn SigningKey>| {
         let own = key.public_key();
@@ -155,7 +157,7 @@ fn signing_key(key: &PrivateKeyDer<'static>, public_key: &[u8]) -> Option<Arc<dy
     whole.or_else(completed).filter(belongs)
 }
 
-/// Java leaves the public half out of ECDSA keys, and ring takes none without it.
+/// Adds the public key to an ECDSA private key. Java omits it, and ring requires it.
 fn completed(key: &PrivateKeyDer<'_>, public_key: &[u8]) -> Option<PrivateKeyDer<'static>> {
     let PrivateKeyDer::Pkcs8(key) = key else {
         return None;

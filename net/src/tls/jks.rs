@@ -1,4 +1,4 @@
-//! JKS, the keystore of Java before version 9. Apache Kafka still calls its default so.
+//! JKS, Java's keystore format before version 9. It is still Apache Kafka's default store type.
 
 use super::cipher::WRONG_PASSWORD;
 use super::der::{OCTET_STRING, Reader, SEQUENCE};
@@ -8,14 +8,14 @@ use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, SHA1_OUTPUT_LEN, digest};
 pub const MAGIC: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
 const KEY: u32 = 1;
 const CERTIFICATE: u32 = 2;
-/// What the file's hash begins with, behind the password.
+/// The constant that follows the password in the file's integrity hash.
 const WHITENER: &[u8] = b"Mighty Aphrodite";
-const DAMAGED: &str = "it is no JKS keystore, or damaged";
+const DAMAGED: &str = "the file is corrupt or not a JKS keystore";
 
-/// Reads a file. Keys may have a password of their own.
+/// Reads a keystore. Keys may have a separate password.
 ///
 /// # Errors
-/// When a password is wrong, or the file is not of this format.
+/// Fails if a password is wrong or the file is not in this format.
 pub fn read(bytes: &[u8], password: &str, key_password: &str) -> Result<Store, String> {
     let (content, expected) = bytes.split_last_chunk::<SHA1_OUTPUT_LEN>().ok_or(DAMAGED)?;
     let is_sealed = !password.is_empty();
@@ -28,7 +28,7 @@ pub fn read(bytes: &[u8], password: &str, key_password: &str) -> Result<Store, S
     for _ in 0..fields.number().ok_or(DAMAGED)? {
         let kind = fields.number().ok_or(DAMAGED)?;
         fields.text().ok_or(DAMAGED)?;
-        // When it was made.
+        // Skip the creation time.
         fields.take(8).ok_or(DAMAGED)?;
         let certificates = match kind {
             KEY => {
@@ -41,7 +41,7 @@ pub fn read(bytes: &[u8], password: &str, key_password: &str) -> Result<Store, S
         };
         for _ in 0..certificates {
             if version > 1 {
-                // The kind, which is X.509.
+                // Skip the certificate type, which is X.509.
                 fields.text().ok_or(DAMAGED)?;
             }
             store.add_certificate(fields.bytes().ok_or(DAMAGED)?.to_vec());
@@ -75,8 +75,8 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// Java's own way with passwords: the key is hidden by hashes that begin with a salt, and its own
-/// hash stands behind it.
+/// Decrypts Java's proprietary key protection: the key is XORed with a salted hash chain and
+/// followed by its checksum.
 fn unprotect(protected: &[u8], password: &str) -> Result<Vec<u8>, String> {
     let mut info = Reader::new(protected).inside(SEQUENCE).ok_or(DAMAGED)?;
     info.expect(SEQUENCE).ok_or(DAMAGED)?;
@@ -91,7 +91,7 @@ fn unprotect(protected: &[u8], password: &str) -> Result<Vec<u8>, String> {
     Ok(key)
 }
 
-/// Hides, and shows again.
+/// Encrypts or decrypts; the operation is its own inverse.
 fn xor_with_hashes(data: &[u8], salt: [u8; SHA1_OUTPUT_LEN], password: &[u8]) -> Vec<u8> {
     let mut hash = salt;
     let mut result = Vec::with_capacity(data.len());

@@ -1,5 +1,5 @@
-//! Names of certificates as text, by RFC 2253 and to the letter as Java writes them: rules that
-//! people have written for Apache Kafka hold exactly this.
+//! Formats distinguished names by RFC 2253, exactly as Java does, because ACLs and mapping rules
+//! written for Apache Kafka rely on that form.
 
 use super::der::{OBJECT_ID, Reader, SEQUENCE, SET, UTF8_STRING};
 use std::fmt::Write;
@@ -9,7 +9,7 @@ const T61_STRING: u8 = 0x14;
 const IA5_STRING: u8 = 0x16;
 const GENERAL_STRING: u8 = 0x1b;
 const BMP_STRING: u8 = 0x1e;
-/// What is text. All of it is read as UTF-8, which Java does, too.
+/// The string types. Like Java, this module reads all of them as UTF-8.
 const TEXTS: [u8; 6] = [
     UTF8_STRING,
     PRINTABLE_STRING,
@@ -19,7 +19,7 @@ const TEXTS: [u8; 6] = [
     BMP_STRING,
 ];
 
-/// The types that have a name of their own; all others are numbers.
+/// The attribute types that have a keyword. All others are written as OIDs.
 const KEYWORDS: [(&[u8], &str); 9] = [
     (&[0x55, 4, 3], "CN"),
     (&[0x55, 4, 6], "C"),
@@ -32,7 +32,8 @@ const KEYWORDS: [(&[u8], &str); 9] = [
     (&[9, 0x92, 0x26, 0x89, 0x93, 0xf2, 0x2c, 0x64, 1, 1], "UID"),
 ];
 
-/// The text of a `Name`: its last part first, as in `CN=ann,O=Acme\, Inc`. `None` for what is none.
+/// Formats a `Name` with its last RDN first, as in `CN=ann,O=Acme\, Inc`. Returns `None` if it is
+/// malformed.
 pub fn text(name: &[u8]) -> Option<String> {
     let mut parts = Reader::new(name).inside(SEQUENCE)?;
     let mut texts = Vec::new();
@@ -84,7 +85,8 @@ fn escaped(text: &str) -> String {
     escaped
 }
 
-/// An object id in numbers: each has seven bits a byte, and the first two share one.
+/// Formats an OID in dotted form. Each arc has seven bits per byte, and the first two arcs are
+/// encoded as one.
 fn dotted(id: &[u8]) -> Option<String> {
     let mut numbers: Vec<u64> = Vec::new();
     let mut number: u64 = 0;
@@ -119,7 +121,7 @@ mod tests {
     /// Type, tag, value.
     type Pair<'a> = (&'a [u8], u8, &'a str);
 
-    /// A name of these parts, each of one or several pairs.
+    /// Encodes a name from RDNs, each with one or more attributes.
     fn name(parts: &[&[Pair<'_>]]) -> Vec<u8> {
         let pair = |(kind, tag, value): &Pair<'_>| {
             let kind = element(OBJECT_ID, &[kind]);
@@ -133,7 +135,7 @@ mod tests {
         element(SEQUENCE, &[&sets.concat()])
     }
 
-    /// The right side was printed by Java's `X500Principal.getName()`.
+    /// The expected strings come from Java's `X500Principal.getName()`.
     #[test]
     fn names_are_written_as_java_writes_them() {
         let cases: [(&[&[Pair<'_>]], &str); 6] = [

@@ -1,4 +1,5 @@
-//! PEM (RFC 7468), as files and settings have it: a setting may have lost its line ends.
+//! Parses PEM (RFC 7468) from files and from settings, whose values may have lost their line
+//! breaks.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -7,7 +8,7 @@ const BEGIN: &str = "-----BEGIN ";
 const END: &str = "-----END ";
 const DASHES: &str = "-----";
 
-/// What stands between two marks.
+/// The content between a BEGIN and an END line.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Block<'a> {
     pub label: &'a str,
@@ -18,33 +19,33 @@ pub fn is_pem(bytes: &[u8]) -> bool {
     bytes.windows(BEGIN.len()).any(|at| at == BEGIN.as_bytes())
 }
 
-/// All blocks; what stands around them is left out.
+/// Parses all blocks and ignores the text around them.
 ///
 /// # Errors
-/// What is wrong with the first that cannot be read.
+/// Describes the first malformed block.
 pub fn blocks(text: &str) -> Result<Vec<Block<'_>>, String> {
     let mut blocks = Vec::new();
     let mut rest = text;
     while let Some((_, after)) = rest.split_once(BEGIN) {
         let (label, after) = after
             .split_once(DASHES)
-            .ok_or("a line that begins with -----BEGIN has no end")?;
+            .ok_or("a -----BEGIN line lacks its closing dashes")?;
         let (body, after) = after
             .split_once(END)
-            .ok_or_else(|| format!("there is no -----END {label}-----"))?;
+            .ok_or_else(|| format!("missing -----END {label}-----"))?;
         let ends = after.strip_prefix(label);
         rest = ends
             .and_then(|after| after.strip_prefix(DASHES))
-            .ok_or_else(|| format!("-----BEGIN {label}----- does not end with the same words"))?;
+            .ok_or_else(|| format!("-----BEGIN {label}----- is closed with a different label"))?;
         if body.contains("Proc-Type:") {
             return Err(format!(
-                "{label} has a password of the old kind: `openssl pkcs8 -topk8 -in OLD -out NEW` \
-                 makes one that can be read"
+                "{label} uses legacy PEM encryption: convert it with `openssl pkcs8 -topk8 -in \
+                 OLD -out NEW`"
             ));
         }
         let body: String = body.split_ascii_whitespace().collect();
         let der = BASE64.decode(body);
-        let der = der.map_err(|error| format!("{label} is damaged: {error}"))?;
+        let der = der.map_err(|error| format!("{label} is corrupt: {error}"))?;
         blocks.push(Block { label, der });
     }
     Ok(blocks)
@@ -56,7 +57,7 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
-        /// However the lines are broken, and whatever stands between the blocks.
+        /// Covers any line wrapping and any text between the blocks.
         #[test]
         fn what_is_written_is_read(
             blocks in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..99), 0..4),

@@ -1,4 +1,4 @@
-//! PKCS #12 (RFC 7292): what `openssl pkcs12` and, since Java 9, `keytool` write.
+//! PKCS #12 (RFC 7292), the format that `openssl pkcs12` writes, and `keytool` since Java 9.
 
 use super::ber;
 use super::cipher::{self, Purpose, WRONG_PASSWORD};
@@ -7,28 +7,31 @@ use super::store::Store;
 use ring::digest;
 use ring::hmac;
 
-/// Of PKCS #7: bytes as they are, and encrypted ones.
+/// The PKCS #7 content types for plain and encrypted data.
 const DATA: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 7, 1];
 const ENCRYPTED_DATA: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 7, 6];
-/// Kinds of bags differ in their last number.
+/// OID prefix of the bag types, which differ in the last arc.
 const BAG: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 12, 10, 1];
 const KEY: u8 = 1;
 const ENCRYPTED_KEY: u8 = 2;
 const CERTIFICATE: u8 = 3;
 
-const DAMAGED: &str = "it is no PKCS12 keystore, or damaged";
+const DAMAGED: &str = "the file is corrupt or not a PKCS12 keystore";
 
-/// Reads a file. Keys may have a password of their own.
+/// Reads a keystore. Keys may have a separate password.
 ///
 /// # Errors
-/// When a password is wrong, or the file is not of this format.
+/// Fails if a password is wrong or the file is not in this format.
 pub fn read(bytes: &[u8], password: &str, key_password: &str) -> Result<Store, String> {
     let file = normalized(bytes)?;
     let mut file = Reader::new(&file).inside(SEQUENCE).ok_or(DAMAGED)?;
     file.number().ok_or(DAMAGED)?;
     let (kind, content) = content_info(&mut file).ok_or(DAMAGED)?;
     if kind != DATA {
-        return Err("it is signed instead of having a password, which nothing does".to_owned());
+        return Err(
+            "the keystore is signed instead of password-protected, which is not supported"
+                .to_owned(),
+        );
     }
     let signed = Reader::new(content).expect(OCTET_STRING).ok_or(DAMAGED)?;
     if let Some(seal) = file.optional(SEQUENCE)
@@ -57,13 +60,13 @@ fn normalized(bytes: &[u8]) -> Result<Vec<u8>, &'static str> {
     ber::normalize(bytes).map(|(der, _)| der).ok_or(DAMAGED)
 }
 
-/// Kind and content of the next part.
+/// Reads the type and content of the next `ContentInfo`.
 fn content_info<'a>(reader: &mut Reader<'a>) -> Option<(&'a [u8], &'a [u8])> {
     let mut info = reader.inside(SEQUENCE)?;
     Some((info.expect(OBJECT_ID)?, info.expect(context(0))?))
 }
 
-/// Who has the password has written this.
+/// Verifies the MAC, which proves that the writer knew the password.
 fn check_seal(mut seal: Reader<'_>, signed: &[u8], password: &str) -> Result<(), String> {
     let mut sum = seal.inside(SEQUENCE).ok_or(DAMAGED)?;
     let mut algorithm = sum.inside(SEQUENCE).ok_or(DAMAGED)?;
@@ -75,7 +78,7 @@ fn check_seal(mut seal: Reader<'_>, signed: &[u8], password: &str) -> Result<(),
         seal.number().ok_or(DAMAGED)?
     };
     let hash = algorithm.expect(OBJECT_ID).and_then(cipher::hash);
-    let hash = hash.ok_or("its integrity is protected in a way that is not known here")?;
+    let hash = hash.ok_or("the keystore uses an unsupported MAC algorithm")?;
     let iterations = cipher::bounded(iterations)?.get();
     let (purpose, length) = (Purpose::Integrity, hash.output_len());
     let key = cipher::pkcs12_key(hash, password, salt, iterations, purpose, length);
@@ -125,7 +128,7 @@ fn read_bags(bags: &[u8], key_password: &str, store: &mut Store) -> Result<(), S
                 let der = inner.and_then(|mut i| i.expect(OCTET_STRING));
                 store.add_certificate(der.ok_or(DAMAGED)?.to_vec());
             }
-            // Secrets, and lists of certificates that were taken back.
+            // Ignore secrets and certificate revocation lists.
             _ => {}
         }
     }

@@ -1,28 +1,28 @@
-//! Why there was no handshake, in words that help.
+//! Turns handshake failures into actionable messages.
 
 use std::io;
 use tokio_rustls::rustls::{AlertDescription, CertificateError, Error};
 
-/// What [`reason`] says of who answers in plain text.
-pub const NOT_TLS: &str = "it does not speak TLS";
+/// The [`reason`] for a peer that responds in plaintext.
+pub const NOT_TLS: &str = "the peer does not use TLS";
 
 const SUPPORTED_KEYS: &str =
     "supported keys are RSA from 2048 bits, ECDSA with P-256 or P-384 (not P-521), and Ed25519";
 
-/// What has failed, said of the other side.
+/// Describes a handshake failure in terms of the peer.
 pub fn reason(error: &io::Error) -> String {
     let inner = error
         .get_ref()
         .and_then(|inner| inner.downcast_ref::<Error>());
     match inner {
         None if error.kind() == io::ErrorKind::UnexpectedEof => {
-            "it left in the middle of the handshake".to_owned()
+            "the peer closed the connection during the TLS handshake".to_owned()
         }
         None => error.to_string(),
         // A client withholds a certificate that the server's request rules out.
         Some(Error::NoCertificatesPresented) => format!(
-            "it sent no certificate: it has none, or none with a trusted issuer and a supported \
-             key; {SUPPORTED_KEYS}"
+            "the client sent no certificate: it has none, or none with a trusted issuer and a \
+             supported key; {SUPPORTED_KEYS}"
         ),
         Some(Error::InvalidMessage(_)) => NOT_TLS.to_owned(),
         Some(Error::InvalidCertificate(error)) => of_certificate(error),
@@ -32,12 +32,12 @@ pub fn reason(error: &io::Error) -> String {
             | AlertDescription::UnsupportedCertificate
             | AlertDescription::CertificateUnknown
             | AlertDescription::CertificateExpired),
-        )) => format!("it does not take the certificate of this broker ({alert:?})"),
+        )) => format!("the peer rejected this broker's certificate ({alert:?})"),
         Some(error) => error.to_string(),
     }
 }
 
-/// Names without their kinds, which stand around them: `DnsName("localhost")`.
+/// Joins the names without their type wrappers, such as `DnsName("localhost")`.
 fn shown(names: &[String]) -> String {
     let bare = |name: &String| {
         let inner = name.split_once('(').map_or(&**name, |(_, inner)| inner);
@@ -52,19 +52,20 @@ fn shown(names: &[String]) -> String {
 pub(super) fn of_certificate(error: &CertificateError) -> String {
     match error {
         CertificateError::ApplicationVerificationFailure => {
-            "no rule makes a user of its name".to_owned()
+            "no principal mapping rule matches the certificate's subject".to_owned()
         }
         CertificateError::UnknownIssuer => {
-            "its certificate is not trusted here: the truststore contains neither the certificate \
+            "the certificate is not trusted: the truststore contains neither the certificate \
              nor a CA that issued it"
                 .to_owned()
         }
         CertificateError::UnsupportedSignatureAlgorithmContext { .. }
         | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => format!(
-            "its certificate chain has an unsupported key or signature algorithm; {SUPPORTED_KEYS}"
+            "the certificate chain has an unsupported key or signature algorithm; \
+             {SUPPORTED_KEYS}"
         ),
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
-            "its certificate is not for this use: servers need the extended key usage serverAuth, \
+            "the certificate has the wrong extended key usage: servers need serverAuth, \
              clients clientAuth, and brokers both"
                 .to_owned()
         }
@@ -72,16 +73,16 @@ pub(super) fn of_certificate(error: &CertificateError) -> String {
             expected,
             presented,
         } => format!(
-            "its certificate is not for {}, but for {}",
+            "the certificate is not valid for {}, only for {}",
             expected.to_str(),
             shown(presented)
         ),
-        // The library's own words have the time in them, and are new each time.
+        // The library's messages include the current time, so they differ on every attempt.
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
-            "its certificate has expired".to_owned()
+            "the certificate has expired".to_owned()
         }
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-            "its certificate is not valid yet".to_owned()
+            "the certificate is not valid yet".to_owned()
         }
         error => Error::InvalidCertificate(error.clone()).to_string(),
     }

@@ -1,4 +1,4 @@
-//! Handshakes with clients.
+//! The server side of TLS handshakes.
 
 use super::client_names::{self, Admits, NameCheck};
 use super::reasons::reason;
@@ -16,9 +16,9 @@ use tokio_rustls::rustls::sign::SingleCertAndKey;
 use tokio_rustls::rustls::version::{TLS12, TLS13};
 use tokio_rustls::rustls::{ServerConfig, SupportedCipherSuite, SupportedProtocolVersion};
 
-/// What a handshake begins with, which no message of Kafka's does, nor one of HTTP.
+/// The first byte of a TLS handshake. No Kafka or HTTP request starts with it.
 pub const HANDSHAKE: u8 = 0x16;
-/// How long a client that was refused has to read why.
+/// How long a rejected client has to read the alert.
 const FAREWELL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,85 +27,85 @@ pub enum Version {
     Tls13,
 }
 
-/// What a server offers, and asks.
+/// The TLS settings of a listener.
 pub struct Offer {
     pub identity: Identity,
-    /// `None`: nobody is asked for a certificate.
+    /// `None` if no client certificate is requested.
     pub client_auth: Option<ClientAuth>,
     pub versions: Vec<Version>,
-    /// Their standard names; none: all there are.
+    /// Standard cipher suite names. Empty enables all.
     pub cipher_suites: Vec<String>,
     pub load: Load,
 }
 
-/// What connections are for.
+/// The expected traffic on the connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Load {
-    /// Many, most of which say little.
+    /// Many connections, mostly with little traffic.
     Clients,
-    /// Few, that carry much: they have memory of their own for it.
+    /// A few high-throughput connections, which get larger buffers.
     Bulk,
 }
 
-/// Clients that show certificates.
+/// Settings for client certificate authentication.
 #[derive(Clone)]
 pub struct ClientAuth {
     /// The trusted CAs, and certificates that are trusted directly.
     pub authorities: TrustStore,
-    /// Whether clients without one are refused.
+    /// Whether clients without a certificate are rejected.
     pub is_required: bool,
-    /// Whose certificates are taken.
+    /// Decides which certificate subjects are admitted.
     pub admits: Arc<Admits>,
 }
 
 impl ClientAuth {
-    /// The certificates of a truststore.
+    /// Builds a truststore from the certificates in `store`.
     ///
     /// # Errors
-    /// When it has no certificate that can be parsed.
+    /// Fails if the store has no parsable certificate.
     pub fn authorities(store: Store) -> Result<TrustStore, String> {
         if store.certificates.is_empty() {
-            return Err("there is no certificate in it".to_owned());
+            return Err("the truststore contains no certificate".to_owned());
         }
         let trusted = TrustStore::of_parsable(store.certificates);
         if trusted.is_empty() {
-            return Err("none of its certificates can be read".to_owned());
+            return Err("none of the truststore's certificates can be parsed".to_owned());
         }
         Ok(trusted)
     }
 }
 
-/// Opens encrypted connections.
+/// Accepts encrypted connections.
 #[derive(Clone)]
 pub struct Acceptor {
     config: Arc<ServerConfig>,
     load: Load,
-    /// When the first of the certificates that clients are shown expires, in seconds since 1970.
+    /// The earliest expiry in the server's certificate chain, in seconds since the Unix epoch.
     pub expires_at: i64,
 }
 
-/// Who has connected.
+/// A client that has completed the handshake.
 pub struct Client {
     pub stream: Stream,
-    /// The name in the certificate that it has shown, by RFC 2253.
+    /// The subject of the client's certificate, formatted by RFC 2253.
     pub name: Option<String>,
-    /// What else its certificate names.
+    /// The hosts that the client's certificate names.
     pub hosts: Hosts,
 }
 
-/// Why there is no connection.
+/// The reason why a handshake failed.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
-    /// Whoever looks whether a port is open does so.
-    #[error("it left without a word")]
+    /// The client sent nothing, as port probes do.
+    #[error("no TLS handshake received from client")]
     Silent,
-    #[error("it does not speak TLS, which it has to here")]
+    #[error("the client does not use TLS, which this listener requires")]
     PlainText,
     #[error("{0}")]
     Handshake(String),
 }
 
-/// The standard names of all cipher suites.
+/// The standard names of all supported cipher suites.
 pub fn cipher_suites() -> Vec<String> {
     ring::ALL_CIPHER_SUITES.iter().map(standard_name).collect()
 }
@@ -134,7 +134,7 @@ pub(super) fn versions(wanted: &[Version]) -> Vec<&'static SupportedProtocolVers
 
 impl Acceptor {
     /// # Errors
-    /// When no version goes with any of the cipher suites.
+    /// Fails if no protocol version is compatible with any of the cipher suites.
     pub fn new(offer: Offer) -> Result<Acceptor, String> {
         let provider = provider(&offer.cipher_suites);
         let config = ServerConfig::builder_with_provider(provider)
@@ -152,7 +152,8 @@ impl Acceptor {
         let key = SingleCertAndKey::from(offer.identity.key);
         let mut config = config.with_cert_resolver(Arc::new(key));
         if asks {
-            // Who goes on with an older session shows no certificate, and it may have expired.
+            // Disable resumption: a resumed session presents no certificate, which may have expired
+            // since.
             config.session_storage = Arc::new(NoServerSessionStorage {});
             config.send_tls13_tickets = 0;
         }
@@ -163,10 +164,11 @@ impl Acceptor {
         })
     }
 
-    /// Shakes hands. That takes as long as the client likes.
+    /// Performs the handshake, without a timeout.
     ///
     /// # Errors
-    /// When the client is refused, or refuses; it has been told why where TLS can.
+    /// Fails if either side rejects the other. The client has been sent an alert where TLS allows
+    /// one.
     pub async fn accept(&self, mut stream: Stream) -> Result<Client, Refused> {
         match stream.peek().await {
             Ok(Some(HANDSHAKE)) => {}
@@ -177,7 +179,7 @@ impl Acceptor {
             Ok(None) | Err(_) => return Err(Refused::Silent),
         }
         let (ahead, write) = match self.load {
-            // A buffer that is smaller than what is asked for is passed by, and none cannot be.
+            // The buffer cannot be empty, but reads larger than it bypass it.
             Load::Clients => (1, None),
             Load::Bulk => (READ_AHEAD_BYTES, Some(LARGE_WRITE_BYTES)),
         };
@@ -202,7 +204,7 @@ impl Acceptor {
                 say_farewell(stream.into_inner()).await;
                 let reason = reason(&error);
                 Err(Refused::Handshake(match shown {
-                    Some(name) => format!("{reason}; its certificate is for {name}"),
+                    Some(name) => format!("{reason}; the certificate's subject is {name}"),
                     None => reason,
                 }))
             }
@@ -210,8 +212,8 @@ impl Acceptor {
     }
 }
 
-/// Closes a connection so that the last words arrive: where bytes wait to be read, the system would
-/// throw them away on both sides.
+/// Closes a connection so that the alert arrives. With unread input, the kernel would reset the
+/// connection and discard pending data on both sides.
 async fn say_farewell(mut stream: Stream) {
     let rest = async {
         stream.shutdown().await?;

@@ -1,4 +1,4 @@
-//! Keystores and truststores, in whatever format they are.
+//! Keystores and truststores in any supported format.
 
 use super::cipher::{self, WRONG_PASSWORD};
 use super::der::{OCTET_STRING, Reader, SEQUENCE};
@@ -9,43 +9,45 @@ use tokio_rustls::rustls::pki_types::{
     CertificateDer, PrivateKeyDer, PrivatePkcs1KeyDer, PrivatePkcs8KeyDer, PrivateSec1KeyDer,
 };
 
-/// Keys and certificates, in the order they stand there.
+/// Keys and certificates, in file order.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Store {
     pub(super) keys: Vec<PrivateKeyDer<'static>>,
     pub(super) certificates: Vec<CertificateDer<'static>>,
 }
 
-/// Kafka's names of formats.
+/// Kafka's store types.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StoreKind {
     Pem,
-    /// PKCS12 or JKS: Java takes each for the other, too.
+    /// PKCS12 or JKS. Like Java, this accepts either format for both types.
     Java,
 }
 
-/// Of a store, and of the keys in it. As with Java, who gives none for the store can read what is
-/// not encrypted, and nobody checks that it is whole.
+/// The passwords of a store and its keys. As in Java, an empty store password allows reading the
+/// unencrypted parts and skips the integrity check.
 #[derive(Debug, Clone, Copy)]
 pub struct Passwords<'a> {
     pub store: &'a str,
-    /// `None`: the store's.
+    /// `None` means the store password.
     pub key: Option<&'a str>,
 }
 
 impl Store {
-    /// Reads a file, or what a setting has instead of one.
+    /// Reads the contents of a store file, or of an inline setting.
     ///
     /// # Errors
-    /// When it is not of that kind, damaged, or a password is wrong.
+    /// Fails if the store has another type, is corrupt or a password is wrong.
     pub fn read(kind: StoreKind, bytes: &[u8], passwords: Passwords<'_>) -> Result<Store, String> {
         let bytes = &*tidelog_text::normalize_pem(bytes);
         let is_pem = pem::is_pem(bytes);
         let key = passwords.key.unwrap_or(passwords.store);
         match kind {
             StoreKind::Pem if is_pem => Store::of_pem(bytes, key),
-            StoreKind::Pem => Err("there is no -----BEGIN in it, so it is not PEM".to_owned()),
-            StoreKind::Java if is_pem => Err("it is PEM, and its type has to say so".to_owned()),
+            StoreKind::Pem => Err("the content is not PEM: it has no -----BEGIN line".to_owned()),
+            StoreKind::Java if is_pem => {
+                Err("the content is PEM: set the store type to PEM".to_owned())
+            }
             StoreKind::Java => {
                 let read = if bytes.starts_with(&jks::MAGIC) {
                     jks::read(bytes, passwords.store, key)
@@ -54,7 +56,7 @@ impl Store {
                 };
                 read.map_err(|reason| match &*reason {
                     WRONG_PASSWORD if passwords.store.is_empty() => {
-                        "it has a password, and none is set".to_owned()
+                        "the store is password-protected, but no password is set".to_owned()
                     }
                     _ => reason,
                 })
@@ -62,8 +64,8 @@ impl Store {
         }
     }
 
-    /// The first time after `now` at which one of its certificates becomes valid or invalid, both in
-    /// seconds since 1970.
+    /// The first time after `now` at which one of the certificates becomes valid or invalid, both
+    /// in seconds since the Unix epoch.
     pub fn next_validity_change(&self, now: i64) -> Option<i64> {
         let all = self
             .certificates
@@ -73,7 +75,7 @@ impl Store {
         changes.filter(|at| *at > now).min()
     }
 
-    /// All of it as PEM without passwords, for who takes nothing else.
+    /// The whole store as unencrypted PEM, for consumers that accept no other format.
     pub fn to_pem(&self) -> String {
         let keys = self.keys.iter().map(|key| match key {
             PrivateKeyDer::Pkcs1(_) => ("RSA PRIVATE KEY", key.secret_der()),
@@ -119,9 +121,9 @@ impl Store {
             let algorithm = info.expect(SEQUENCE)?;
             Some((algorithm, info.expect(OCTET_STRING)?))
         });
-        let (algorithm, data) = parts.ok_or("the key is damaged")?;
+        let (algorithm, data) = parts.ok_or("the private key is corrupt")?;
         let key = cipher::decrypt(algorithm, data, password);
-        self.add_pkcs8(key.map_err(|reason| format!("the private key: {reason}"))?);
+        self.add_pkcs8(key.map_err(|reason| format!("cannot decrypt the private key: {reason}"))?);
         Ok(())
     }
 }

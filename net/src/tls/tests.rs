@@ -19,7 +19,7 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName}
 use tokio_rustls::rustls::version::{TLS12, TLS13};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore, SupportedProtocolVersion};
 
-/// In seconds since 1970.
+/// In seconds since the Unix epoch.
 const NEW_YEAR_2080: i64 = 3_471_292_800;
 const NO_PASSWORDS: Passwords<'_> = Passwords {
     store: "",
@@ -27,7 +27,7 @@ const NO_PASSWORDS: Passwords<'_> = Passwords {
 };
 
 fn authority(name: &str) -> Authority {
-    Authority::new(name).expect("an authority")
+    Authority::new(name).expect("a CA")
 }
 
 fn pem(text: &str) -> Store {
@@ -43,11 +43,11 @@ fn openssl(folder: &Path, arguments: &str) {
     assert!(run.status.success(), "{arguments}: {run:?}");
 }
 
-/// Of some the bytes that come out end as if they were right.
+/// Some wrong passwords happen to yield valid padding.
 #[test]
 fn every_wrong_password_is_told_as_such() {
     let certified = authority("CA").certify("broker").expect("a certificate");
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let path = |name: &str| folder.path().join(name);
     fs::write(path("all.pem"), certified.keystore()).expect("written");
     let quick = "-v2 aes-128-cbc -iter 1";
@@ -59,17 +59,17 @@ fn every_wrong_password_is_told_as_such() {
             store: &format!("wrong-{number}"),
             key: None,
         };
-        let refused = Store::read(StoreKind::Pem, &bytes, passwords).expect_err("refused");
+        let refused = Store::read(StoreKind::Pem, &bytes, passwords).expect_err("a wrong password");
         assert!(refused.contains("password is wrong"), "{refused}");
     }
 }
 
-/// In every way in which OpenSSL writes them, the oldest included.
+/// Covers every scheme that OpenSSL writes, including the legacy ones.
 #[test]
 fn keystores_are_read_with_their_passwords_only() {
     let authority = authority("CA");
     let broker = authority.certify("broker").expect("a certificate");
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let path = |name: &str| folder.path().join(name);
     fs::write(path("all.pem"), broker.keystore() + &authority.pem()).expect("written");
     let expected = pem(&(broker.keystore() + &authority.pem()));
@@ -126,7 +126,7 @@ fn keystores_are_read_with_their_passwords_only() {
                 store: "sécret",
                 key: None,
             };
-            // Whatever it is, nothing panics.
+            // No truncation causes a panic.
             let _ = Store::read(kind, &bytes[..length], passwords);
         }
     }
@@ -154,7 +154,7 @@ fn a_certificate_and_its_key_are_found_among_others() {
         (&broker.key, "no certificate"),
         (
             &(broker.key.clone() + &stranger.certificate),
-            "none of its certificates belongs to its private key",
+            "no certificate in the keystore matches its private key",
         ),
     ] {
         let refused = Identity::of(&pem(text)).expect_err(reason);
@@ -162,13 +162,13 @@ fn a_certificate_and_its_key_are_found_among_others() {
     }
 }
 
-/// One that takes clients whose name has no "mallory" in it.
+/// An acceptor that admits clients whose subject does not contain "mallory".
 fn acceptor(broker: &Certified, authority: &Authority, is_required: bool) -> Acceptor {
     let authorities = ClientAuth::authorities(pem(&authority.pem()));
     let offer = Offer {
         identity: Identity::of(&pem(&broker.keystore())).expect("an identity"),
         client_auth: Some(ClientAuth {
-            authorities: authorities.expect("an authority"),
+            authorities: authorities.expect("a truststore"),
             is_required,
             admits: Arc::new(|name| !name.contains("mallory")),
         }),
@@ -186,7 +186,7 @@ fn client(
 ) -> ClientConfig {
     let mut roots = RootCertStore::empty();
     let certificate = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).expect("PEM");
-    roots.add(certificate(&trusts.pem())).expect("an authority");
+    roots.add(certificate(&trusts.pem())).expect("a CA");
     let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_protocol_versions(&[version])
         .expect("a version")
@@ -201,7 +201,7 @@ fn client(
     }
 }
 
-/// Both ends of a connection of this machine.
+/// Both ends of a loopback connection.
 async fn connection() -> (Stream, TcpStream) {
     let listener = Network::System.bind("127.0.0.1:0").await.expect("bound");
     let port = listener.port().expect("a port");
@@ -210,7 +210,8 @@ async fn connection() -> (Stream, TcpStream) {
     (accepted.expect("accepted").0, connected.expect("connected"))
 }
 
-/// What the server thinks of a client, and the client of the server.
+/// Performs a handshake. Returns the server's result and the error that ends the client's first
+/// read.
 async fn shake(acceptor: &Acceptor, client: ClientConfig) -> (Result<Client, Refused>, io::Error) {
     let (server, stream) = connection().await;
     let talk = async {
@@ -218,7 +219,7 @@ async fn shake(acceptor: &Acceptor, client: ClientConfig) -> (Result<Client, Ref
         let mut stream = TlsConnector::from(Arc::new(client))
             .connect(name, stream)
             .await?;
-        // In TLS 1.3 the client is done before the server has seen its certificate.
+        // In TLS 1.3 the client finishes before the server has verified its certificate.
         stream.read_u8().await
     };
     let serve = async {
@@ -229,7 +230,7 @@ async fn shake(acceptor: &Acceptor, client: ClientConfig) -> (Result<Client, Ref
         accepted
     };
     let (accepted, heard) = tokio::join!(serve, talk);
-    (accepted, heard.expect_err("nothing is said"))
+    (accepted, heard.expect_err("the server sends no data"))
 }
 
 #[tokio::test]
@@ -243,7 +244,9 @@ async fn clients_are_known_by_their_certificates_or_told_why_not() {
     let requested = acceptor(&broker, &ours, false);
     for version in [&TLS12, &TLS13] {
         let (accepted, _) = shake(&required, client(&ours, Some(&ann), version)).await;
-        let name = accepted.map(|client| client.name).expect("let in");
+        let name = accepted
+            .map(|client| client.name)
+            .expect("the client is accepted");
         assert_eq!(name.as_deref(), Some("CN=ann,O=Tests"));
         let (accepted, _) = shake(&requested, client(&ours, None, version)).await;
         assert_eq!(accepted.map(|client| client.name), Ok(None));
@@ -261,10 +264,11 @@ async fn clients_are_known_by_their_certificates_or_told_why_not() {
             ),
             (
                 Some(certify("mallory", 2020..2090)),
-                "no rule makes a user of its name; its certificate is for CN=mallory,O=Tests",
+                "no principal mapping rule matches the certificate's subject; the \
+                 certificate's subject is CN=mallory,O=Tests",
                 "AccessDenied",
             ),
-            (Some(stranger.clone()), "not trusted here", "UnknownCA"),
+            (Some(stranger.clone()), "is not trusted", "UnknownCA"),
         ] {
             let (accepted, heard) = shake(&required, client(&ours, shown.as_ref(), version)).await;
             let refused = accepted.map(drop).expect_err(reason).to_string();
@@ -274,7 +278,7 @@ async fn clients_are_known_by_their_certificates_or_told_why_not() {
         let (accepted, _) = shake(&required, client(&other, Some(&ann), version)).await;
         let refused = accepted.map(drop).expect_err("not trusted").to_string();
         assert!(
-            refused.contains("does not take the certificate"),
+            refused.contains("rejected this broker's certificate"),
             "{refused}"
         );
     }
@@ -287,12 +291,14 @@ async fn who_does_not_speak_tls_is_told_apart() {
     let acceptor = acceptor(&broker, &ours, false);
     for (said, expected) in [
         (&b""[..], Refused::Silent),
-        // A request of Kafka's, and a browser.
+        // A Kafka request and an HTTP request.
         (&[0, 0, 0, 30, 0, 18, 0, 3], Refused::PlainText),
         (b"GET / HTTP/1.1\r\n\r\n", Refused::PlainText),
         (
             &[0x16, 3, 1, 2, 0, 1],
-            Refused::Handshake("it left in the middle of the handshake".to_owned()),
+            Refused::Handshake(
+                "the peer closed the connection during the TLS handshake".to_owned(),
+            ),
         ),
     ] {
         let (server, mut client) = connection().await;
@@ -300,14 +306,15 @@ async fn who_does_not_speak_tls_is_told_apart() {
         client.shutdown().await.expect("closed");
         let refused = acceptor.accept(server).await.map(drop);
         assert_eq!(refused, Err(expected));
-        // An end, and no bytes that a plain client would take for an answer.
+        // The server closes without sending bytes that a plaintext client could mistake for a
+        // response.
         let mut heard = Vec::new();
         client.read_to_end(&mut heard).await.expect("an end");
         assert_eq!(heard, [], "{said:?}");
     }
 }
 
-/// Also where the socket takes only a part.
+/// Includes partial writes.
 #[tokio::test]
 async fn pieces_arrive_in_order() {
     let ours = authority("CA");
@@ -333,7 +340,7 @@ async fn pieces_arrive_in_order() {
         let connector = TlsConnector::from(Arc::new(client(&ours, None, &TLS13)));
         let mut stream = connector.connect(name, stream).await?;
         let mut got = Vec::new();
-        // Without a farewell this would be an error.
+        // Without `close_notify` this would be an error.
         stream.read_to_end(&mut got).await?;
         io::Result::Ok(got)
     };
@@ -343,7 +350,8 @@ async fn pieces_arrive_in_order() {
     assert!(got == expected, "{} of {} bytes", got.len(), expected.len());
 }
 
-/// What one of two servers hears when it calls the other by a name, and whom that has let in.
+/// Connects one server to another by `name`. Returns the number of bytes that the caller received,
+/// and the caller's host names as the callee saw them.
 async fn call(
     own: &Certified,
     called: &Certified,
@@ -355,7 +363,7 @@ async fn call(
         Offer {
             identity: Identity::of(&pem(&own.keystore())).expect("an identity"),
             client_auth: Some(ClientAuth {
-                authorities: authorities.expect("an authority"),
+                authorities: authorities.expect("a truststore"),
                 is_required: true,
                 admits: Arc::new(|_| true),
             }),
@@ -403,19 +411,19 @@ async fn servers_call_each_other_and_both_show_certificates() {
     let (heard, _) = call(&first, &second, &ours, "b3.example.com").await;
     let refused = heard.expect_err("another name");
     assert!(
-        refused.contains("not for b3.example.com, but for"),
+        refused.contains("not valid for b3.example.com, only for"),
         "{refused}"
     );
     assert!(
-        refused.ends_with("but for b2.example.com, 10.0.0.2"),
+        refused.ends_with("only for b2.example.com, 10.0.0.2"),
         "{refused}"
     );
     let (heard, _) = call(&first, &late, &ours, "b2.example.com").await;
-    assert_eq!(heard, Err("its certificate has expired".to_owned()));
+    assert_eq!(heard, Err("the certificate has expired".to_owned()));
     let (heard, let_in) = call(&late, &second, &ours, "b2.example.com").await;
     let refused = heard.expect_err("expired");
     assert!(
-        refused.contains("does not take the certificate"),
+        refused.contains("rejected this broker's certificate"),
         "{refused}"
     );
     assert!(
@@ -438,10 +446,10 @@ async fn a_trusted_certificate_that_is_no_ca_cannot_issue_others() {
     assert_eq!(heard, Ok(MUCH));
     let (_, accepted) = call(&forged, &own, &ann, "localhost").await;
     let rejected = accepted.expect_err("a forged client").to_string();
-    assert!(rejected.contains("not trusted here"), "{rejected}");
+    assert!(rejected.contains("is not trusted"), "{rejected}");
     let (heard, _) = call(&own, &forged, &ann, "localhost").await;
     let rejected = heard.expect_err("a forged server");
-    assert!(rejected.contains("not trusted here"), "{rejected}");
+    assert!(rejected.contains("is not trusted"), "{rejected}");
 }
 
 #[tokio::test]
@@ -490,7 +498,7 @@ fn a_keystore_with_indefinite_lengths_is_read() {
 async fn a_client_with_a_p521_key_is_rejected_with_the_supported_keys() {
     let ours = authority("CA");
     let acceptor = acceptor(&ours.certify("broker").expect("issued"), &ours, true);
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     fs::write(folder.path().join("ca.pem"), ours.own().keystore()).expect("written");
     openssl(
         folder.path(),

@@ -64,7 +64,7 @@ impl TrustStore {
     /// Trusts a certificate and, if it belongs to a CA, the certificates that it issues.
     ///
     /// # Errors
-    /// When the certificate cannot be parsed.
+    /// Fails if the certificate cannot be parsed.
     pub fn add(&mut self, certificate: CertificateDer<'static>) -> Result<(), Error> {
         let parsed = parse(&certificate)?;
         let issuer = if is_authority(&parsed) {
@@ -90,11 +90,11 @@ impl TrustStore {
     }
 }
 
-/// Checks the validity period and the extended key usage of one certificate. Says nothing about
-/// whether it is trusted.
+/// Checks the validity period and the extended key usage of one certificate, but not whether it is
+/// trusted.
 ///
 /// # Errors
-/// When the certificate cannot be used in this role at this time.
+/// Fails if the certificate cannot be used in this role at this time.
 pub fn check_usable(
     certificate: &CertificateDer<'_>,
     role: Role,
