@@ -1,4 +1,4 @@
-//! Asks the leaders of partitions what a share group has done there, and has them change it.
+//! Requests to partition leaders that read or change a share group's state.
 
 use crate::broker::Broker;
 use crate::metadata::changes::Refused;
@@ -16,25 +16,25 @@ use tidelog_proto_kafka::describe_share_group_offsets as wire;
 use tidelog_replication::BrokerId;
 use tokio::time::Instant;
 
-/// How long one call to another broker may take,
+/// Timeout for one call to another broker.
 const CALL_LIMIT: Duration = Duration::from_secs(5);
-/// and for how long leaders that are moving are looked for.
+/// Total time to retry while leadership is moving.
 const LIMIT: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
-/// Version in which descriptions go from broker to broker.
+/// The response version in which descriptions are encoded between brokers.
 const DESCRIPTION_VERSION: i16 = 1;
 
-/// What a leader says of one partition.
+/// A leader's result for one partition.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Told {
-    /// Of the records to be handed out once more, those that the log has lost.
+    /// The offsets requested for redelivery that are no longer in the log.
     pub gone: Vec<i64>,
-    /// Where that was asked for.
+    /// Set if a description was requested.
     pub description: Option<wire::ResponsePartition>,
 }
 
-/// Asks the leaders of all partitions; what each is told, in order. Whoever waits is told within
-/// seconds, even where a partition has no leader.
+/// Sends the requests to the leaders of all partitions, and returns the results in order. Returns
+/// within seconds, even if a partition has no leader.
 pub async fn ask(
     broker: &Arc<Broker>,
     group: &str,
@@ -74,7 +74,7 @@ pub async fn ask(
     told.into_iter().flatten().collect()
 }
 
-/// Whether another leader will say otherwise soon.
+/// Whether the error is transient, so that a retry may reach another leader.
 fn is_passing(told: &Result<Told, Refused>) -> bool {
     let error = told.as_ref().err().map(|refused| refused.error);
     matches!(
@@ -110,16 +110,10 @@ async fn ask_at(
     };
     match answers {
         Ok(answers) if answers.len() == count => answers.into_iter().map(read).collect(),
-        // A broker of a build without queues has no answers.
+        // A broker whose version has no queues returns no results.
         _ => {
             let error = ResponseError::NetworkException;
-            vec![
-                Err(Refused::new(
-                    error,
-                    "The partition's leader does not answer."
-                ));
-                count
-            ]
+            vec![Err(Refused::new(error, "The partition leader did not respond.")); count]
         }
     }
 }
@@ -139,7 +133,7 @@ fn read(told: ToldQueue) -> Result<Told, Refused> {
     })
 }
 
-/// Answers for the partitions that this broker leads.
+/// Handles the requests for the partitions that this broker leads.
 pub async fn answer(broker: &Arc<Broker>, asked: AskQueues) -> Vec<ToldQueue> {
     let group = asked.group.as_str();
     let each = asked.partitions.into_iter().map(async |partition| {
@@ -176,7 +170,7 @@ async fn answer_one(
         }
         Some(QueueAsked::Forget(())) => shares.forget(&topic, index, group).await?,
         None => {
-            let message = "this broker's build does not know what is asked";
+            let message = "this broker's version does not support the requested operation";
             return Err(ShareError::InvalidRequest(message.to_owned()));
         }
     }
@@ -200,13 +194,13 @@ fn written(partition: wire::ResponsePartition) -> Bytes {
     match response.encode(&mut bytes, DESCRIPTION_VERSION) {
         Ok(()) => bytes.freeze(),
         Err(error) => {
-            tracing::error!("the description of a queue cannot be written: {error}");
+            tracing::error!("cannot encode the description of a share partition: {error}");
             Bytes::new()
         }
     }
 }
 
-/// Without a `status` the group has not begun there.
+/// Without a `status`, the group has no state in the partition.
 fn description(
     index: i32,
     status: Option<QueueStatus>,

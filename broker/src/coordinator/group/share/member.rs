@@ -1,14 +1,14 @@
-//! A member of a share group, as its records have it.
+//! The stored state of a share group member.
 
 use crate::coordinator::group::consumer::partitions::Partitions;
 use std::collections::BTreeSet;
 
-/// Epoch of a member that joins anew.
+/// The epoch of a member that joins or rejoins.
 pub const JOINING: i32 = 0;
 /// Epoch in a heartbeat of a member that leaves.
 pub const LEAVING: i32 = -1;
 
-/// What a member says of itself.
+/// The metadata that a member reports about itself.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MemberMetadata {
     pub rack_id: Option<String>,
@@ -17,11 +17,12 @@ pub struct MemberMetadata {
     pub topics: BTreeSet<String>,
 }
 
-/// What a member reads, and since which epoch.
+/// A member's current assignment and epoch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CurrentAssignment {
     pub epoch: i32,
-    /// A heartbeat with this one is taken too: the answer that raised it may have been lost.
+    /// Heartbeats with this epoch are also accepted, because the response that raised the epoch may
+    /// have been lost.
     pub previous_epoch: i32,
     pub partitions: Partitions,
 }
@@ -36,7 +37,7 @@ impl Default for CurrentAssignment {
     }
 }
 
-/// A member.
+/// A member of a share group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Member {
     pub metadata: MemberMetadata,

@@ -1,4 +1,4 @@
-//! A share group as the shard sees it.
+//! The shard's interface to a share group.
 
 use super::PROTOCOL_TYPE;
 use super::group::ShareGroup;
@@ -29,7 +29,7 @@ impl Protocol for ShareGroup {
         self.is_subscribed_to(topic)
     }
 
-    /// Its progress is in the logs of the partitions.
+    /// A share group's progress is stored in the partitions' logs.
     fn has_offsets(&self) -> bool {
         false
     }

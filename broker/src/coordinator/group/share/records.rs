@@ -1,8 +1,8 @@
 //! The records of a share group in `__consumer_offsets`, in Kafka's formats
 //! (`group-coordinator/src/main/resources/common/message/ShareGroup*.json`).
 //!
-//! A key begins with the record's type, a value with its version, 0. Keys are written in the fixed
-//! form, values in the flexible one. Tags this build does not know are skipped.
+//! A key begins with the record type, and a value with its version, 0. Keys use the non-flexible
+//! encoding, values the flexible one. Unknown tags are skipped.
 
 #[cfg(test)]
 mod tests;
@@ -23,28 +23,28 @@ const TOPICS: i16 = 15;
 
 /// The only version of all values.
 const VALUE_VERSION: i16 = 0;
-/// Kafka's `MemberState` of one that has what it is to have: others there are not.
+/// Kafka's `MemberState` for a reconciled member, the only state in a share group.
 const STABLE: i8 = 0;
-/// Tag of the time at which a target assignment was made.
+/// Tag of the time at which a target assignment was computed.
 const ASSIGNED_MS: u32 = 0;
 
-/// Value of a group.
+/// The value of a group's metadata record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GroupMetadata {
     pub epoch: i32,
-    /// Changes with the topics the group is subscribed to; 0 without any.
+    /// A hash of the subscribed topics' metadata; 0 if there are none.
     pub metadata_hash: i64,
 }
 
-/// Which target assignment is the present one.
+/// The epoch of the current target assignment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TargetEpoch {
     pub epoch: i32,
-    /// Milliseconds since 1970; 0: Kafka before 4.3 did not say.
+    /// Milliseconds since the Unix epoch; 0 in records of Kafka before 4.3.
     pub assigned_ms: i64,
 }
 
-/// What a record says of its group; `None` is a tombstone.
+/// The change that one record makes to its group. `None` is a tombstone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
     Group(Option<GroupMetadata>),
@@ -74,7 +74,7 @@ impl Change {
         }
     }
 
-    /// As it is written for `group`.
+    /// Encodes the change as a record of `group`.
     pub fn encode(&self, group: &str) -> NewRecord {
         let (kind, member) = match self {
             Change::Group(_) => (METADATA, None),
@@ -171,10 +171,10 @@ fn read_current(r: &mut Reader<'_>) -> Result<CurrentAssignment, Malformed> {
     })
 }
 
-/// Reads a record; `Ok(None)` when its key is of another kind.
+/// Decodes a record. Returns `Ok(None)` if its key is of another type.
 ///
 /// # Errors
-/// When it is of a share group and cannot be read.
+/// Fails if a share group record is malformed.
 pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<GroupRecord>, Malformed> {
     let mut reader = Reader::new(key);
     let kind = reader.i16()?;
@@ -190,7 +190,7 @@ pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<GroupRecord>, M
         Some(bytes) => {
             let mut reader = Reader::new(bytes);
             if reader.i16()? != VALUE_VERSION {
-                return Err(Malformed("a value of an unknown version"));
+                return Err(Malformed("unknown value version"));
             }
             Some(reader)
         }

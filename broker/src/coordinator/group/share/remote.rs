@@ -1,4 +1,4 @@
-//! Asks the coordinator of a share group, wherever it is.
+//! Requests to a share group's coordinator, which may be on another broker.
 
 use super::topics::{TopicsAsked, UsedTopic};
 use crate::coordinator::Coordinator;
@@ -13,17 +13,17 @@ use std::time::Duration;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-/// How long one call to another broker may take,
+/// Timeout for one call to another broker.
 const CALL_LIMIT: Duration = Duration::from_secs(2);
-/// and all of them, while the coordinator moves.
+/// Total time to retry while the coordinator is moving.
 const LIMIT: Duration = Duration::from_secs(5);
 
-/// Whether a partition in which `group` has not begun was created after the group subscribed to
-/// its topic. Then the group begins at 0 there: what was written before anybody came for it is
-/// for the group, too. Notes that the group uses the topic.
+/// Whether a partition in which `group` has no state yet was created after the group subscribed to
+/// its topic. If so, the group starts at offset 0, so that it also receives the records written
+/// before its first fetch. Also records that the group uses the topic.
 ///
 /// # Errors
-/// `GROUP_ID_NOT_FOUND` when the name is that of another kind of group; others will pass.
+/// `GROUP_ID_NOT_FOUND` if the id belongs to another type of group. Other errors are transient.
 pub async fn begins_at_zero(
     groups: &Coordinator<GroupShard>,
     group: &str,
@@ -40,7 +40,7 @@ pub async fn begins_at_zero(
     }
 }
 
-/// How many partitions the topic had when the group came to it, which may be just now.
+/// The topic's partition count when the group first used it, which may be now.
 async fn use_topic(
     groups: &Coordinator<GroupShard>,
     group: &str,
@@ -68,7 +68,7 @@ async fn use_topic(
     Ok(told.first_partitions)
 }
 
-/// As [`use_topic`], when this broker is the coordinator.
+/// Like [`use_topic`], when this broker is the coordinator.
 async fn use_topic_here(
     groups: &Coordinator<GroupShard>,
     group: &str,
@@ -77,17 +77,17 @@ async fn use_topic_here(
     let asked = TopicsAsked::Read(vec![topic]);
     let topics = ask_here(groups, group, asked).await;
     let topics = topics.map_err(|refused| refused.error)?;
-    // A coordinator that has not heard of the topic is asked again.
+    // The caller retries if the coordinator does not know the topic yet.
     let used = topics.get(&topic);
     Ok(used
         .ok_or(ResponseError::CoordinatorNotAvailable)?
         .first_partitions)
 }
 
-/// Asks a share group that this broker coordinates about its topics.
+/// Performs a topic operation on a share group that this broker coordinates.
 ///
 /// # Errors
-/// Why it does not do it, or that this broker is not its coordinator.
+/// Fails if the group rejects the operation, or if this broker is not its coordinator.
 pub async fn ask_here(
     groups: &Coordinator<GroupShard>,
     group: &str,
@@ -105,7 +105,7 @@ pub async fn ask_here(
     Err(Refused::new(error, error.to_string()))
 }
 
-/// Answers another broker's call.
+/// Handles a call from another broker.
 pub async fn answer(groups: &Coordinator<GroupShard>, used: UseTopic) -> ToldTopic {
     let told = match Uuid::from_slice(&used.topic) {
         Ok(topic) => use_topic_here(groups, &used.group, topic).await,

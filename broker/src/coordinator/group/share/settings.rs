@@ -1,15 +1,15 @@
-//! Settings of share groups, as far as they are for the coordinator.
+//! The share group settings that the coordinator uses.
 
 use crate::config::table::{FixedValues, GroupValues};
 
-/// What holds for one group: the broker's settings and the group's own.
+/// The effective settings of one group: the broker's, with the group's overrides.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ShareGroupSettings {
-    /// A member silent for this long is removed.
+    /// A member is removed if it sends no heartbeat for this long.
     pub session_timeout_ms: i32,
-    /// Members are told to send heartbeats this often.
+    /// The heartbeat interval that is sent to members.
     pub heartbeat_interval_ms: i32,
-    /// Time from one target assignment to the next one, at least.
+    /// The minimum time between two target assignments.
     pub assignment_interval_ms: i32,
     pub max_size: usize,
 }

@@ -1,5 +1,5 @@
-//! Share groups in the shard: which group a request is for, and what is written. The rules are in
-//! the files beside this one.
+//! Share groups in the shard: request routing and writing records. The group logic is in the
+//! sibling modules.
 
 use super::group::ShareGroup;
 use super::heartbeat::{Context, Heartbeat, Reply};
@@ -35,8 +35,8 @@ impl GroupShard {
         }
     }
 
-    /// The share group of that name, made where there is none. A name that another kind of group
-    /// has had is that group's until it is deleted, as in Kafka.
+    /// The share group with this id, created if it does not exist. As in Kafka, an id that another
+    /// type of group uses is unavailable until that group is deleted.
     fn share_or_new(&mut self, id: &str) -> Result<&mut ShareGroup, Refused> {
         let group = self.groups.entry(id.to_owned());
         match group.or_insert_with(|| Group::Share(ShareGroup::default())) {
@@ -45,7 +45,7 @@ impl GroupShard {
         }
     }
 
-    /// ShareGroupHeartbeat.
+    /// Handles ShareGroupHeartbeat.
     pub(in super::super) fn share_heartbeat(
         &mut self,
         turn: &Turn,
@@ -76,7 +76,7 @@ impl GroupShard {
         Ok(reply)
     }
 
-    /// Removes the members whose time is up.
+    /// Removes the members whose sessions have expired.
     pub(in super::super) fn expire_share(
         &mut self,
         turn: &Turn,
@@ -92,7 +92,7 @@ impl GroupShard {
                 tracing::info!(
                     group = id,
                     member,
-                    "removed from the group: its session expired"
+                    "removed from the group: session timeout expired"
                 );
             }
             let mut changes = Vec::new();
@@ -102,7 +102,7 @@ impl GroupShard {
         self.watch(id);
     }
 
-    /// Begins the sessions after loading.
+    /// Starts the sessions after loading.
     pub(in super::super) fn start_share(&mut self, turn: &Turn, id: &str) {
         let settings = self.share_settings(turn, id);
         if let Some(group) = self.share(id) {
@@ -111,7 +111,7 @@ impl GroupShard {
         }
     }
 
-    /// Takes over a record while loading; whether it is one of a share group.
+    /// Applies a record while loading, and returns whether it is a share group record.
     pub(in super::super) fn replay_share(
         &mut self,
         record: &Record<'_>,
@@ -125,7 +125,7 @@ impl GroupShard {
             }
             return Ok(true);
         }
-        // Tombstones of a group that has gone, whose name may be another's by now.
+        // Skip tombstones of a deleted group, whose id may now belong to another group.
         if self.share(&id).is_none() && !change.is_tombstone() {
             let group = Group::Share(ShareGroup::default());
             self.groups.insert(id.clone(), group);
@@ -136,7 +136,7 @@ impl GroupShard {
         Ok(true)
     }
 
-    /// A share group as it is now, for ShareGroupDescribe.
+    /// Describes a share group for ShareGroupDescribe.
     ///
     /// # Errors
     /// `GROUP_ID_NOT_FOUND`.
@@ -151,7 +151,7 @@ impl GroupShard {
         }
     }
 
-    /// What is asked of a share group about its topics.
+    /// Performs a topic operation on a share group.
     ///
     /// # Errors
     /// `GROUP_ID_NOT_FOUND`, `NON_EMPTY_GROUP`.
@@ -179,13 +179,13 @@ impl GroupShard {
         Ok(topics)
     }
 
-    /// Topics were deleted, and the progress of all groups with them.
+    /// Removes deleted topics from all share groups; their state was deleted with the topics.
     pub(in super::super) fn share_topics_deleted(
         &mut self,
         (before, now): (&MetadataImage, &MetadataImage),
         effects: &mut Effects<Answer>,
     ) {
-        // One that was never seen may only be news that this broker has not got yet.
+        // A topic that was never seen may only mean that this broker's metadata is behind.
         let is_gone = |id| before.topic_by_id(id).is_some() && now.topic_by_id(id).is_none();
         for (id, group) in &mut self.groups {
             if let Group::Share(group) = group {

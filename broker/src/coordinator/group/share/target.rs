@@ -1,4 +1,4 @@
-//! Making the target assignment.
+//! Computes the target assignment.
 
 use super::assignor;
 use super::group::ShareGroup;
@@ -8,14 +8,14 @@ use crate::coordinator::Turn;
 use std::collections::BTreeMap;
 
 impl ShareGroup {
-    /// Whether there is something to assign, and the last time is long enough ago.
+    /// Whether the target assignment is out of date and the assignment interval has elapsed.
     pub(super) fn is_target_due(&self, cx: Context<'_>) -> bool {
         let interval = i64::from(cx.settings.assignment_interval_ms);
         let is_old = |at: i64| cx.turn.clock_ms - at >= interval;
         self.epoch > self.target_epoch && self.assigned_ms.is_none_or(is_old)
     }
 
-    /// Brings the target assignment to the group's epoch; only what has changed is written.
+    /// Computes the target assignment for the group epoch. Only the changes are written.
     pub(super) fn make_target(&mut self, turn: &Turn, changes: &mut Vec<Change>) {
         let members = self.members.iter().map(|(id, member)| {
             let topics = member.metadata.topics.iter();

@@ -1,10 +1,11 @@
-//! The topics that a share group uses: where its progress is.
+//! The topics in which a share group has state.
 //!
-//! The progress itself is in the logs of the topics' partitions. Here stands which topics those
-//! are, so that administrators find all of it, and how many partitions a topic had when the group
-//! came to it. Where the group begins in those is up to `share.auto.offset.reset`; in partitions
-//! that were added since it begins at 0, or it would miss what was written before it noticed.
-//! The same applies to all partitions of a topic that is created while a member subscribes to it.
+//! The state itself is in the logs of the topics' partitions. The coordinator records which topics
+//! these are, so that admin requests can find all of it, and how many partitions each topic had
+//! when the group first used it. In those partitions, `share.auto.offset.reset` determines the
+//! start offset. In partitions added later the group starts at 0; otherwise it would miss the
+//! records written before it noticed them. The same applies to all partitions of a topic that is
+//! created while a member subscribes to it.
 
 use super::group::ShareGroup;
 use super::records::Change;
@@ -14,7 +15,7 @@ use kafka_protocol::error::ResponseError;
 use std::collections::BTreeMap;
 use uuid::Uuid;
 
-/// A topic in which the group has begun, or may begin.
+/// A topic in which the group has, or may have, state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UsedTopic {
     pub name: String,
@@ -22,50 +23,52 @@ pub struct UsedTopic {
     pub first_partitions: i32,
 }
 
-/// By topic id.
+/// A group's topics, by topic id.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct UsedTopics {
     pub used: BTreeMap<Uuid, UsedTopic>,
-    /// Names of those in which the group's progress is being forgotten.
+    /// The names of the topics in which the group's state is being deleted.
     pub forgetting: BTreeMap<Uuid, String>,
 }
 
 impl UsedTopics {
-    /// Whether there is no progress anywhere.
+    /// Whether the group has no state in any topic.
     pub fn is_empty(&self) -> bool {
         self.used.is_empty() && self.forgetting.is_empty()
     }
 }
 
-/// What is asked of a group about its topics.
+/// An operation on a share group's topics.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TopicsAsked {
-    /// Which it uses. One that is not there uses none.
+    /// Lists the topics that the group uses. A group that does not exist uses none.
     Used,
-    /// Somebody reads these for it, by name of the group alone. It is made where it is not there.
+    /// Registers topics that a client reads using only the group id. Creates the group if
+    /// necessary.
     Read(Vec<Uuid>),
-    /// It is to begin elsewhere in these, as long as it has no members; made likewise.
+    /// Prepares an offset reset in these topics. The group must be empty, and is created if
+    /// necessary.
     Move(Vec<Uuid>),
-    /// It is to forget what it has done in these, or in all, as long as it has no members.
+    /// Starts deleting the group's state in these topics, or in all. The group must be empty.
     Forget(Option<Vec<Uuid>>),
-    /// That is done.
+    /// Records that the deletion in these topics is complete.
     Forgotten(Vec<Uuid>),
 }
 
 impl TopicsAsked {
-    /// Whether a group that is not there is made.
+    /// Whether the operation creates a group that does not exist.
     pub fn makes(&self) -> bool {
         matches!(self, TopicsAsked::Read(_) | TopicsAsked::Move(_))
     }
 
-    /// Whether members would be in the way.
+    /// Whether the operation requires an empty group.
     fn is_for_empty(&self) -> bool {
         matches!(self, TopicsAsked::Move(_) | TopicsAsked::Forget(_))
     }
 }
 
 impl ShareGroup {
-    /// Does what is asked; the topics that it is about, as far as the group uses them.
+    /// Performs the operation, and returns the affected topics that the group uses.
     ///
     /// # Errors
     /// `NON_EMPTY_GROUP`.
@@ -117,7 +120,7 @@ impl ShareGroup {
         self.set_topics(next, changes);
     }
 
-    /// Notes that the group uses these topics, as far as they exist.
+    /// Records that the group uses those of these topics that exist.
     pub(super) fn use_topics<'a>(
         &mut self,
         turn: &Turn,
@@ -137,7 +140,7 @@ impl ShareGroup {
         self.set_topics(next, changes);
     }
 
-    /// What was begun before and not finished is begun again.
+    /// Also returns the topics of an earlier, unfinished deletion, so that it is retried.
     fn begin_forgetting(
         &mut self,
         topics: Option<&[Uuid]>,
@@ -161,7 +164,7 @@ impl ShareGroup {
         forgetting
     }
 
-    /// Topics that are gone have taken the group's progress along.
+    /// Removes deleted topics; the group's state was deleted with them.
     pub fn drop_topics(&mut self, is_gone: impl Fn(Uuid) -> bool, changes: &mut Vec<Change>) {
         let mut next = self.topics.clone();
         next.used.retain(|id, _| !is_gone(*id));

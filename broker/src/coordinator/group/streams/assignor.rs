@@ -1,30 +1,31 @@
-//! Who gets which task: where its state is, as long as everybody has about as much to do.
+//! Assigns tasks to the members that have their state, while keeping the load balanced.
 //!
-//! Like Kafka's sticky assignor it leaves an active task where it is, then prefers members with a
-//! copy of its state, the most complete one first; what is left goes to whoever has the least to
-//! do. Quotas keep the numbers of active tasks of any two members within one of each other.
+//! Like Kafka's sticky assignor, it keeps an active task on its current member, and otherwise
+//! prefers members with a copy of the task's state, the most complete copy first. The remaining
+//! tasks go to the least loaded members. Quotas keep the active task counts of any two members
+//! within one of each other.
 
 use super::tasks::{Assignment, TaskId, Tasks};
 use super::topics::Part;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Name under which a group can ask for it.
+/// The name by which a group requests this assignor.
 pub const NAME: &str = "sticky";
 
-/// What counts of a member.
+/// A member, as input to the assignor.
 #[derive(Debug, Clone, Default)]
 pub struct MemberSpec<'a> {
     pub process_id: &'a str,
-    /// What it has.
+    /// The member's current active tasks.
     pub active: Tasks,
     pub standby: Tasks,
-    /// How far its copies of tasks' state have come, as it reports.
+    /// The reported offsets of the member's copies of task state.
     pub offsets: BTreeMap<TaskId, i64>,
 }
 
-/// How many tasks members may take before others have their share: `most` for the first `extra`
-/// that get there, one less for the rest.
+/// Limits the number of tasks per member: `most` for the first `extra` members that reach it, and
+/// one less for the others.
 struct Quota {
     most: usize,
     extra: usize,
@@ -39,7 +40,8 @@ impl Quota {
         }
     }
 
-    /// Whether a member with `count` tasks may take one more; notes that it does.
+    /// Whether a member with `count` tasks may take another. If so, the task is counted against the
+    /// quota.
     fn take(&mut self, count: usize) -> bool {
         if count + 1 < self.most {
             return true;
@@ -53,15 +55,15 @@ impl Quota {
 struct Plan<'a> {
     members: &'a BTreeMap<&'a str, MemberSpec<'a>>,
     target: BTreeMap<String, Assignment>,
-    /// Tasks in any role, by member and by process.
+    /// The tasks in any role, by member and by process.
     counts: BTreeMap<&'a str, usize>,
     of_process: BTreeMap<&'a str, BTreeSet<TaskId>>,
-    /// Threads of each process.
+    /// The number of threads of each process.
     threads: BTreeMap<&'a str, usize>,
 }
 
-/// Assigns every task once as active, and the state of each stateful one to as many other processes
-/// as `standby_replicas` says, if there are so many.
+/// Assigns every task to one member as active, and each stateful task to up to `standby_replicas`
+/// other processes as standby.
 pub fn assign(
     members: &BTreeMap<&str, MemberSpec<'_>>,
     parts: &BTreeMap<String, Part>,
@@ -128,7 +130,8 @@ impl<'a> Plan<'a> {
         tasks.insert(task.clone());
     }
 
-    /// Members that have a copy of the task's state: standbys first, the most complete ones first.
+    /// The members that have a copy of the task's state: standbys first, then by most complete
+    /// copy.
     fn with_state(&self, task: &TaskId) -> Vec<&'a str> {
         let with = self.members.iter().filter_map(|(id, member)| {
             let offset = member.offsets.get(task).copied();
@@ -141,14 +144,14 @@ impl<'a> Plan<'a> {
         with.into_iter().map(|(.., id)| id).collect()
     }
 
-    /// The member with the least to do; of several, one whose process has the least tasks a thread.
+    /// The least loaded member. Ties go to the process with the fewest tasks per thread.
     fn least_loaded(&self, allowed: impl Fn(&str) -> bool) -> Option<&'a str> {
         let ids = self.members.keys().copied().filter(|id| allowed(id));
         ids.min_by_key(|id| {
             let process = self.process(id);
             let tasks = self.of_process.get(process).map_or(0, BTreeSet::len);
             let threads = self.threads.get(process).copied().unwrap_or(1);
-            // Thousandths: tasks a thread are seldom whole.
+            // In thousandths, because tasks per thread is rarely a whole number.
             (self.count(id), tasks * 1000 / threads, *id)
         })
     }
@@ -189,7 +192,7 @@ impl<'a> Plan<'a> {
             for task in tasks {
                 let with_state = self.with_state(task);
                 let owner = self.members.iter().find(|(_, m)| m.active.contains(task));
-                // Whoever ran it until now has all of its state.
+                // The previous active owner has the task's complete state.
                 let known = owner.map(|(id, _)| *id).into_iter().chain(with_state);
                 let is_free = |id: &str| !self.has(self.process(id), task);
                 let sticky = known
@@ -208,7 +211,8 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// Processes with their threads, and the tasks of subtopologies; every second one is stateful.
+    /// Generates the thread count of each process and the task count of each subtopology. Every
+    /// second subtopology is stateful.
     fn world() -> impl Strategy<Value = (Vec<usize>, Vec<i32>, usize)> {
         let threads = prop::collection::vec(1_usize..4, 1..5);
         let tasks = prop::collection::vec(0_i32..9, 1..4);
@@ -292,7 +296,7 @@ mod tests {
                 prop_assert_eq!(&again[id].active, &assignment.active);
             }
             if members.len() > 1 {
-                // One leaves: nobody else loses an active task.
+                // When a member leaves, no other member loses an active task.
                 let (gone, _) = members.remove(gone % members.len());
                 let after = run(&members, &parts, &first, replicas);
                 check(&members, &parts, &after, replicas);

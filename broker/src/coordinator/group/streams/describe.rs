@@ -1,4 +1,4 @@
-//! What StreamsGroupDescribe tells of a group.
+//! StreamsGroupDescribe.
 
 use super::group::{Progress, StreamsGroup};
 use super::member::Member;
@@ -13,7 +13,7 @@ pub struct Description {
     pub state: &'static str,
     pub epoch: i32,
     pub target_epoch: i32,
-    /// With the sizes that internal topics have, as far as they are known.
+    /// Includes the partition counts of internal topics, if they are known.
     pub topology: Option<Topology>,
     pub members: Vec<DescribedMember>,
 }

@@ -1,5 +1,5 @@
-//! Where the state of tasks can be asked for: instances of an application that answer questions
-//! about it (interactive queries) name an address, and find each other's through the coordinator.
+//! Endpoints for interactive queries. Instances that serve queries on task state report an address,
+//! and discover each other's addresses through the coordinator.
 
 use super::group::StreamsGroup;
 use super::member::Endpoint;
@@ -9,17 +9,17 @@ use crate::metadata::MetadataImage;
 /// Partitions by topic.
 pub type Partitions = Vec<(String, Vec<i32>)>;
 
-/// What the tasks of one member read.
+/// The partitions that one member's tasks read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EndpointTasks {
     pub endpoint: Endpoint,
     pub active: Partitions,
-    /// Of copies.
+    /// The partitions of standby and warm-up tasks.
     pub standby: Partitions,
 }
 
 impl StreamsGroup {
-    /// An entry for each member that has named an address.
+    /// One entry for each member that has reported an endpoint.
     pub(super) fn endpoints(&self, image: &MetadataImage) -> Vec<EndpointTasks> {
         let each = self.members.values().filter_map(|member| {
             let assigned = &member.current.assigned;
@@ -41,8 +41,8 @@ impl StreamsGroup {
         let parts = parts.filter_map(|(id, part)| Some((part, tasks.get(id)?)));
         let topics = parts.flat_map(|(part, tasks)| part.reads().map(move |topic| (topic, tasks)));
         let each = topics.filter_map(|(topic, tasks)| {
-            // A topic with fewer partitions than the subtopology has tasks has none for the last
-            // ones.
+            // If a topic has fewer partitions than the subtopology has tasks, the last tasks read
+            // none of it.
             let count = image.topic(topic)?.partitions.len() as i32;
             let partitions = tasks.iter().copied().filter(|p| *p < count);
             let partitions: Vec<i32> = partitions.collect();

@@ -1,5 +1,5 @@
-//! A streams group's state. It changes by [`StreamsGroup::apply`] only, with the records that are
-//! written, so that a replay builds the same.
+//! The state of a streams group. It changes only through [`StreamsGroup::apply`], with the same
+//! records that are written to the log, so that a replay builds the same state.
 
 use super::member::{Member, MemberMetadata};
 use super::records::{Change, TargetEpoch};
@@ -9,24 +9,24 @@ use super::topics::Configured;
 use super::topology::Topology;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Epoch of a new group, and of its target assignment of nothing: 0 means joining.
+/// The epoch of a new group and of its empty target assignment. Epoch 0 is reserved for joining.
 const FIRST_EPOCH: i32 = 1;
 
 /// Kafka's states of a streams group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum GroupState {
     Empty,
-    /// Topics are missing, or do not fit the topology.
+    /// Topics are missing or do not match the topology.
     NotReady,
     /// The target assignment is older than the group epoch.
     Assigning,
-    /// Some member does not have its target assignment yet.
+    /// At least one member has not reached its target assignment.
     Reconciling,
     Stable,
 }
 
 impl GroupState {
-    /// Kafka's name.
+    /// The state's name in Kafka.
     pub fn name(self) -> &'static str {
         match self {
             GroupState::Empty => "Empty",
@@ -38,7 +38,7 @@ impl GroupState {
     }
 }
 
-/// How far a member's state has come, as it reports: sums over the changelogs of each task.
+/// The offsets that a member reports for its task state, summed over each task's changelogs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Progress {
     pub offsets: BTreeMap<TaskId, i64>,
@@ -48,39 +48,39 @@ pub struct Progress {
 /// A streams group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StreamsGroup {
-    /// Goes up with every change that needs a new target assignment.
+    /// Incremented by every change that requires a new target assignment.
     pub(super) epoch: i32,
     /// See [`crate::coordinator::group::consumer::subscription::metadata_hash`].
     pub(super) metadata_hash: i64,
-    /// Epoch of the topology for which all topics were there.
+    /// The epoch of the topology for which all topics existed.
     pub(super) validated_topology: Option<i32>,
-    /// Settings that the assignment depends on, as they were last.
+    /// The last seen values of the settings that the assignment depends on.
     pub(super) assignment_settings: BTreeMap<String, String>,
     pub(super) topology: Option<Topology>,
     pub(super) members: BTreeMap<String, Member>,
     /// Member id by instance id.
     pub(super) static_members: BTreeMap<String, String>,
-    /// The group epoch the target assignment was made for.
+    /// The group epoch that the target assignment was computed for.
     pub(super) target_epoch: i32,
     pub(super) target: BTreeMap<String, Assignment>,
 
     // Not durable.
     pub(super) timers: BTreeMap<String, Timers>,
-    /// The topology with the topics there are, as of `checked_index`.
+    /// The topology resolved against the existing topics, as of `checked_index`.
     pub(super) configured: Option<Configured>,
     /// The metadata that the topology was last compared with.
     pub(super) checked_index: Option<u64>,
-    /// Until then topics that were there are not thought to be gone: after a start, this
-    /// coordinator may not have heard of them yet.
+    /// Until this time, topics that existed are not considered deleted, because a newly started
+    /// coordinator may not have their metadata yet.
     pub(super) trusts_from_ms: Option<i64>,
-    /// When this coordinator last made a target assignment, by the clock that never goes back.
+    /// When this coordinator last computed a target assignment, on the monotonic clock.
     pub(super) assigned_ms: Option<i64>,
-    /// Until then the first assignment waits for more members.
+    /// Until this time, the first assignment waits for more members.
     pub(super) delayed_until_ms: Option<i64>,
     pub(super) progress: BTreeMap<String, Progress>,
-    /// Changes whenever tasks move between endpoints; members say which one they know.
+    /// Changes whenever tasks move between endpoints. Members report the epoch that they know.
     pub(super) endpoints_epoch: i32,
-    /// The member that wants the whole application to end.
+    /// The member that requested a shutdown of the whole application.
     pub(super) shutdown_by: Option<String>,
 }
 
@@ -110,7 +110,7 @@ impl Default for StreamsGroup {
 }
 
 impl StreamsGroup {
-    /// Takes over one record of this group. A tombstone of the group itself empties it.
+    /// Applies one record of this group. A tombstone of the group itself resets it.
     pub fn apply(&mut self, change: &Change) {
         match change {
             Change::Group(Some(v)) => {
@@ -157,7 +157,7 @@ impl StreamsGroup {
         member.metadata = metadata.clone();
     }
 
-    /// What a replay builds again.
+    /// The part of the state that a replay rebuilds.
     #[cfg(test)]
     pub fn durable(&self) -> StreamsGroup {
         StreamsGroup {
@@ -174,13 +174,13 @@ impl StreamsGroup {
         }
     }
 
-    /// Applies a change and notes that it is to be written.
+    /// Applies a change and queues it for writing.
     pub(super) fn change(&mut self, changes: &mut Vec<Change>, change: Change) {
         self.apply(&change);
         changes.push(change);
     }
 
-    /// Tombstones of everything there is.
+    /// Tombstones for all of the group's records.
     pub fn tombstones(&self) -> Vec<Change> {
         let members = || self.members.keys().cloned();
         let mut all: Vec<Change> = members().map(|m| Change::Current(m, None)).collect();
@@ -190,7 +190,7 @@ impl StreamsGroup {
         all.push(Change::Target(None));
         all.extend(members().map(|m| Change::Member(m, None)));
         all.push(Change::Topology(None));
-        // Last: a replay forgets the group with it.
+        // Must be last, because a replay removes the group at this record.
         all.push(Change::Group(None));
         all
     }

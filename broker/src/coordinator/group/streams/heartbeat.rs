@@ -1,11 +1,11 @@
-//! StreamsGroupHeartbeat: joining, staying, and moving on.
+//! StreamsGroupHeartbeat, which is handled in four steps.
 //!
-//! 1. The heartbeat is checked against the group; nothing has changed if it is refused.
-//! 2. The member and the topology are created or changed, and the topology is compared with the
-//!    topics there are. The group epoch goes up when any of that changes what there is to assign.
-//! 3. A target assignment is made when the group epoch has passed the last one's, and no delay
-//!    holds it back ([`super::target`]).
-//! 4. The member moves as far towards it as it can ([`super::reconcile`]).
+//! 1. The heartbeat is validated against the group. A rejected heartbeat changes nothing.
+//! 2. The member and the topology are created or updated, and the topology is checked against the
+//!    existing topics. The group epoch is incremented if any of that affects what must be assigned.
+//! 3. A new target assignment is computed if the group epoch is ahead of the target's epoch and no
+//!    delay applies ([`super::target`]).
+//! 4. The member is reconciled with the target as far as possible ([`super::reconcile`]).
 
 mod join;
 mod validate;
@@ -27,7 +27,7 @@ use std::collections::BTreeMap;
 
 pub use validate::validate;
 
-/// A heartbeat, as plain data. What is `None` is as it was in the last one.
+/// A heartbeat, as plain data. A field that is `None` is unchanged since the last heartbeat.
 #[derive(Debug, Clone, Default)]
 pub struct Heartbeat {
     pub group: String,
@@ -36,44 +36,44 @@ pub struct Heartbeat {
     pub instance_id: Option<String>,
     pub rack_id: Option<String>,
     pub client_id: String,
-    /// As Kafka writes it: a slash and the address.
+    /// In Kafka's format: a slash followed by the address.
     pub client_host: String,
     pub rebalance_timeout_ms: Option<i32>,
-    /// From members that join.
+    /// Sent by joining members.
     pub topology: Option<Topology>,
-    /// What the member has.
+    /// The tasks that the member owns.
     pub owned: Option<Assignment>,
     pub process_id: Option<String>,
     pub endpoint: Option<Endpoint>,
     pub client_tags: Option<BTreeMap<String, String>>,
     pub offsets: Option<BTreeMap<TaskId, i64>>,
     pub end_offsets: Option<BTreeMap<TaskId, i64>>,
-    /// The whole application is to end.
+    /// Requests a shutdown of the whole application.
     pub shutdown: bool,
-    /// Which endpoints the member knows.
+    /// The epoch of the endpoint information that the member has.
     pub endpoints_epoch: i32,
 }
 
-/// What a member is told.
+/// The response to a heartbeat.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Reply {
     pub member_id: String,
     pub epoch: i32,
     pub heartbeat_interval_ms: i32,
     pub statuses: Vec<Status>,
-    /// What it is to have; `None` when it knows.
+    /// The member's assignment; `None` if the member already has it.
     pub tasks: Option<Assignment>,
     pub endpoints_epoch: i32,
-    /// `None` when it knows them.
+    /// `None` if the member's endpoint information is current.
     pub endpoints: Option<Vec<EndpointTasks>>,
-    /// Topics to be made, which the answer's reader need not know of.
+    /// Internal topics for the request handler to create; they are not sent to the member.
     pub missing: Vec<InternalTopic>,
 }
 
-/// What is special about the group, for the application and its operators.
+/// A condition of the group that is reported to the application and its operators.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Status {
-    /// Kafka's number of it.
+    /// The status code in Kafka.
     pub code: i8,
     pub detail: String,
 }
@@ -106,7 +106,7 @@ impl From<&Problem> for Status {
     }
 }
 
-/// What every operation on a group needs to know.
+/// The context of every operation on a group.
 #[derive(Clone, Copy)]
 pub struct Context<'a> {
     pub turn: &'a Turn,
@@ -125,11 +125,12 @@ pub(super) fn fenced(message: impl Into<String>) -> Refused {
     Refused::new(ResponseError::FencedMemberEpoch, message)
 }
 
-/// What a heartbeat makes of the topology, before anything has changed.
+/// The result of checking a heartbeat's topology, before any state changes.
 struct Looked<'a> {
-    /// To be the group's from now on.
+    /// The topology that becomes the group's.
     new: Option<&'a Topology>,
-    /// The topology beside the topics there are, with their hash, unless that is known already.
+    /// The topology resolved against the existing topics, and their hash; `None` if these are
+    /// already known.
     fresh: Option<(Configured, i64)>,
     validated: Option<i32>,
 }
@@ -143,7 +144,7 @@ impl Heartbeat {
         matches!(self.epoch, LEAVING | LEAVING_STATIC)
     }
 
-    /// `metadata` with what this heartbeat says anew.
+    /// `metadata`, updated with the fields that this heartbeat sets.
     fn update(&self, metadata: &MemberMetadata) -> MemberMetadata {
         let said = |value: &Option<String>, before: &Option<String>| {
             value.clone().or_else(|| before.clone())
@@ -164,7 +165,7 @@ impl Heartbeat {
                 .process_id
                 .clone()
                 .unwrap_or_else(|| metadata.process_id.clone()),
-            // A member that joins without one has none.
+            // A member that joins without an endpoint has none.
             endpoint: match &self.endpoint {
                 None if !self.is_joining() => metadata.endpoint.clone(),
                 said => said.clone(),
@@ -178,13 +179,13 @@ impl Heartbeat {
 }
 
 impl StreamsGroup {
-    /// Serves a heartbeat that [`validate`] has let through and that is not one of leaving. Changes
-    /// are applied already; they are to be written.
+    /// Handles a heartbeat that has passed [`validate`] and is not a leave request. The `changes`
+    /// are already applied, and the caller must write them.
     ///
     /// # Errors
     /// `GROUP_MAX_SIZE_REACHED`, `UNKNOWN_MEMBER_ID`, `FENCED_MEMBER_EPOCH`, `FENCED_INSTANCE_ID`,
-    /// `UNRELEASED_INSTANCE_ID`, `STREAMS_INVALID_TOPOLOGY`, `INVALID_REQUEST`. Nothing has changed
-    /// then.
+    /// `UNRELEASED_INSTANCE_ID`, `STREAMS_INVALID_TOPOLOGY`, `INVALID_REQUEST`. The group is
+    /// unchanged on error.
     pub fn heartbeat(
         &mut self,
         cx: Context<'_>,
@@ -215,13 +216,13 @@ impl StreamsGroup {
         Ok(self.reply(cx, heartbeat, &before, delayed))
     }
 
-    /// Compares the topology as it will be with the topics there are.
+    /// Checks the topology that the group will have against the existing topics.
     fn look<'a>(&self, cx: Context<'_>, heartbeat: &'a Heartbeat) -> Result<Looked<'a>, Refused> {
         let image = &cx.turn.image;
         let new = self.new_topology(heartbeat)?;
         let topology = new.or(self.topology.as_ref());
         let topology = topology.ok_or_else(|| {
-            invalid("The group has no topology yet; its first member has to bring one.")
+            invalid("The group has no topology yet; its first member must provide one.")
         })?;
         let is_current = new.is_none() && self.checked_index == Some(image.applied_index);
         let known = self.configured.as_ref().filter(|_| is_current);
@@ -259,7 +260,8 @@ impl StreamsGroup {
         };
         match &self.topology {
             Some(present) if present == said => Ok(None),
-            // It runs an old version of the application, and is told so.
+            // The member runs an old version of the application, and gets a `STALE_TOPOLOGY`
+            // status.
             Some(present) if present.epoch > said.epoch && !self.is_empty() => Ok(None),
             Some(_) if !self.is_empty() => Err(invalid(
                 "Topology updates are not supported yet: stop all members of the group before a \
@@ -269,8 +271,7 @@ impl StreamsGroup {
         }
     }
 
-    /// Notes what the member says of itself, and tells whether tasks have to be assigned anew for
-    /// it.
+    /// Updates the member's metadata, and returns whether the change requires a new assignment.
     fn update_member(
         &mut self,
         heartbeat: &Heartbeat,
@@ -294,7 +295,7 @@ impl StreamsGroup {
         needed
     }
 
-    /// What is stored of the group itself.
+    /// The group's stored metadata.
     pub(super) fn metadata(&self) -> GroupMetadata {
         GroupMetadata {
             epoch: self.epoch,
@@ -304,7 +305,8 @@ impl StreamsGroup {
         }
     }
 
-    /// Raises the group epoch if `needed`, or if the topics, the topology or settings have changed.
+    /// Increments the group epoch if `needed`, or if the topics, the topology or the settings have
+    /// changed.
     fn update_epoch(
         &mut self,
         cx: Context<'_>,
@@ -342,7 +344,7 @@ impl StreamsGroup {
         let towards = Towards {
             target_epoch: self.target_epoch,
             target: self.target.get(id).unwrap_or(&nothing),
-            // A member that joins has nothing.
+            // A joining member owns no tasks.
             owned: heartbeat
                 .owned
                 .as_ref()
@@ -388,7 +390,8 @@ impl StreamsGroup {
         if moved || (changed && member.metadata.endpoint.is_some()) {
             self.endpoints_epoch = self.endpoints_epoch.wrapping_add(1);
         }
-        // Who says what it has may have lost an answer, and be about to do what an older one said.
+        // A member that reports its tasks may have lost a response, and be about to act on an older
+        // one.
         let tell = heartbeat.is_joining() || changed || heartbeat.owned.is_some();
         let knows_endpoints = heartbeat.endpoints_epoch == self.endpoints_epoch;
         let configured = self.configured.as_ref();

@@ -1,26 +1,26 @@
-//! Streams groups (KIP-1071): instances of a Kafka Streams application share its tasks.
+//! Streams groups (KIP-1071): the instances of a Kafka Streams application share its tasks.
 //!
-//! A member says which topology it runs; the coordinator finds out how many partitions the
-//! topology's internal topics need, and hands out its tasks. A task is a part of the topology (a
-//! *subtopology*) for one partition of its sources. It is *active* at one member, and *standby* at
-//! others that keep a copy of its state.
+//! A member reports its topology. The coordinator derives the partition counts of the topology's
+//! internal topics and assigns its tasks. A task is one part of the topology (a *subtopology*) for
+//! one partition of its source topics. It is *active* on one member, and *standby* on others that
+//! keep a copy of its state.
 //!
-//! | File | What it has |
+//! | Module | Purpose |
 //! |---|---|
-//! | `heartbeat` | a member's heartbeat, step by step: who it is (`join`), whether it is valid |
-//! | `topology`, `topics` | what the application reads and writes, and the topics it needs |
-//! | `target`, `assignor` | who is to have which task |
-//! | `reconcile` | a member's way from what it has to what it is to have |
-//! | `leave`, `timers` | members that go, or fall silent |
-//! | `offsets` | who may commit |
+//! | `heartbeat` | StreamsGroupHeartbeat, including member admission (`join`) and validation |
+//! | `topology`, `topics` | the application's topology, and the topics that it needs |
+//! | `target`, `assignor` | the target assignment of tasks |
+//! | `reconcile` | moving a member from its current to its target assignment |
+//! | `leave`, `timers` | members that leave or time out |
+//! | `offsets` | validation of offset commits |
 //! | `endpoints` | where other instances find a task's state (interactive queries) |
-//! | `group`, `member`, `tasks` | the state; it changes by `StreamsGroup::apply` only |
-//! | `records` | the formats on disk |
-//! | `describe` | what administrators are told |
-//! | `shard`, `protocol` | such a group among others |
+//! | `group`, `member`, `tasks` | the state, changed only by `StreamsGroup::apply` |
+//! | `records` | the stored formats |
+//! | `describe` | StreamsGroupDescribe |
+//! | `shard`, `protocol` | integration with the group shard |
 //!
-//! Everything is decided in plain functions, without I/O: the topics that are missing are named in
-//! the answer, and made by whoever sends it.
+//! All decisions are made in synchronous functions without I/O. The response lists the missing
+//! topics, and the request handler creates them.
 
 pub mod assignor;
 pub mod describe;
@@ -43,5 +43,5 @@ mod timers;
 pub mod topics;
 pub mod topology;
 
-/// The protocol type that ListGroups tells.
+/// The protocol type that ListGroups reports.
 pub const PROTOCOL_TYPE: &str = "streams";

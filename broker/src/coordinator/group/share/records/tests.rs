@@ -81,7 +81,7 @@ proptest! {
     }
 }
 
-/// As the classes of Kafka 4.4 write them.
+/// The expected bytes are those that the classes of Kafka 4.4 write.
 #[test]
 fn bytes_are_kafkas() {
     let topic = Uuid::from_u128(5);

@@ -5,7 +5,8 @@ use crate::coordinator::{Malformed, Reader, Writer};
 use uuid::Uuid;
 
 pub fn encode(w: &mut Writer, v: &UsedTopics) {
-    // Kafka begins in two steps, and names here what it has begun only: there is no such thing.
+    // Kafka initializes topics in two steps and lists those in progress here. Tidelog has no such
+    // state.
     w.count(true, 0);
     w.array_of(true, &v.used, |w, (id, topic)| {
         w.uuid(*id).string(true, &topic.name);
@@ -35,7 +36,7 @@ fn used(r: &mut Reader<'_>) -> Result<(Uuid, UsedTopic), Malformed> {
 }
 
 pub fn decode(r: &mut Reader<'_>) -> Result<UsedTopics, Malformed> {
-    // What Kafka was about to begin begins when somebody comes for it.
+    // Topics that Kafka was still initializing are initialized on first use.
     let beginning = r.array_of(true, used)?;
     let begun = r.array_of(true, used)?;
     let forgetting = r.array_of(true, |r| {

@@ -1,4 +1,4 @@
-//! A share group and its members, without I/O.
+//! A test harness for a share group and its members, without I/O.
 
 mod random;
 mod shard;
@@ -15,7 +15,7 @@ use crate::metadata::MetadataImage;
 use crate::metadata::changes::Refused;
 use std::sync::Arc;
 
-/// One group, its clock, the topics there are and all it has written.
+/// One group with its clock, the cluster's topics and all records written so far.
 struct World {
     group: ShareGroup,
     settings: ShareGroupSettings,
@@ -39,7 +39,7 @@ impl World {
         }
     }
 
-    /// Makes a topic anew; without partitions it is gone.
+    /// Recreates a topic; 0 partitions deletes it.
     fn set_topic(&mut self, name: &str, partitions: usize) {
         let before = self.turn.image.clone();
         self.turn.image = Arc::new(with_topic(&before, name, partitions));
@@ -59,7 +59,7 @@ impl World {
         self.turn.image = Arc::new(image);
     }
 
-    /// Lets time pass, and ends sessions.
+    /// Advances the clock and expires sessions.
     fn pass(&mut self, ms: i64) {
         self.turn.clock_ms += ms;
         self.turn.now_ms += ms;
@@ -81,7 +81,7 @@ impl World {
         }
     }
 
-    /// What another broker builds of what was written.
+    /// The state that another broker rebuilds from the written records.
     fn replayed(&self) -> ShareGroup {
         let mut group = ShareGroup::default();
         for change in &self.written {
@@ -94,14 +94,14 @@ impl World {
     }
 }
 
-/// A member as its client sees it.
+/// The client side of a member.
 #[derive(Debug, Clone, Default)]
 struct Client {
     id: String,
     epoch: i32,
     topics: Vec<&'static str>,
     has: Partitions,
-    /// When it is to send its next heartbeat.
+    /// The interval until the next heartbeat.
     next_ms: i32,
 }
 
@@ -125,7 +125,7 @@ impl Client {
         }
     }
 
-    /// Sends a heartbeat, of which the answer may be lost; joins anew when it is fenced.
+    /// Sends a heartbeat, whose response may be lost. A fenced client rejoins.
     fn beat(&mut self, world: &mut World, lost: bool) -> Result<Reply, Refused> {
         let reply = world.beat(&self.heartbeat(self.epoch));
         match &reply {

@@ -1,5 +1,5 @@
-//! Random lives of a group: a replay gives the same state at every moment, and once things are
-//! quiet everybody has partitions, and each partition has somebody.
+//! Random event sequences for a group. A replay always gives the same state. Once the events stop,
+//! every member has partitions and every partition has a member.
 
 use super::*;
 use proptest::prelude::*;
@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 #[derive(Debug, Clone)]
 enum Event {
-    /// A heartbeat, of which the answer may be lost.
+    /// A heartbeat, whose response may be lost.
     Beat {
         client: usize,
         lost: bool,
@@ -15,11 +15,11 @@ enum Event {
     Leave {
         client: usize,
     },
-    /// It ends without a word, and another one comes for it.
+    /// The client exits without leaving, and another one replaces it.
     Die {
         client: usize,
     },
-    /// The topic goes, or comes back with another size.
+    /// The topic is deleted, or recreated with another size.
     Topic {
         partitions: usize,
     },
@@ -90,7 +90,7 @@ fn run(events: Vec<Event>, assignment_interval_ms: i32) {
         assert_eq!(world.group.durable(), world.replayed().durable());
     }
     world.set_topic("t", 4);
-    // Until the dead are gone, and the others have heard of it.
+    // Run until the dead members have expired and the others have their new assignments.
     for _ in 0..12 {
         for client in &mut clients {
             let _ = client.beat(&mut world, false);

@@ -1,4 +1,4 @@
-//! Share groups beside groups of other protocols.
+//! Share groups in a shard with groups of other protocols.
 
 use crate::coordinator::group::consumer::heartbeat::Heartbeat as ConsumerHeartbeat;
 use crate::coordinator::group::consumer::shard::tests::World;
@@ -14,7 +14,7 @@ use kafka_protocol::messages::GroupId;
 use kafka_protocol::messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 use kafka_protocol::protocol::StrBytes;
 
-/// Of a member that reads the topic of [`World`].
+/// Sends the heartbeat of a member that subscribes to the topic of [`World`].
 fn beat(world: &mut World, group: &str, epoch: i32) -> Result<Reply, Refused> {
     let heartbeat = Heartbeat {
         group: group.to_owned(),
@@ -61,9 +61,9 @@ fn topics(world: &mut World, asked: TopicsAsked) -> Result<usize, ResponseError>
     }
 }
 
-/// What those are told who come with other protocols.
+/// The errors that members of the other protocols get when they try to join.
 fn others(world: &mut World) -> [ResponseError; 3] {
-    let code = |code| ResponseError::try_from_code(code).expect("refused");
+    let code = |code| ResponseError::try_from_code(code).expect("an error code");
     let join = JoinRequest {
         group: "g".to_owned(),
         new_member_id: "new".to_owned(),
@@ -73,7 +73,7 @@ fn others(world: &mut World) -> [ResponseError; 3] {
         ..JoinRequest::default()
     };
     let Answer::Join(classic) = world.ask(Request::Join(join)) else {
-        panic!("no answer");
+        panic!("no response");
     };
     let request = ConsumerGroupHeartbeatRequest::default()
         .with_group_id(GroupId(StrBytes::from_static_str("g")))
@@ -90,7 +90,7 @@ fn others(world: &mut World) -> [ResponseError; 3] {
         sight: Default::default(),
     }));
     let Answer::ConsumerHeartbeat(consumer) = world.ask(consumer) else {
-        panic!("no answer");
+        panic!("no response");
     };
     let streams = Request::StreamsHeartbeat(Box::new(StreamsHeartbeat {
         group: "g".to_owned(),
@@ -100,7 +100,7 @@ fn others(world: &mut World) -> [ResponseError; 3] {
         ..StreamsHeartbeat::default()
     }));
     let Answer::StreamsHeartbeat(Err(streams)) = world.ask(streams) else {
-        panic!("not refused");
+        panic!("not rejected");
     };
     [
         code(classic.error_code),
@@ -126,7 +126,7 @@ fn a_name_is_of_one_kind_of_group_until_it_is_deleted() {
     assert_eq!(others(&mut world), refused);
     assert_eq!(world.ask(commit("g")), Answer::Committed(Err(not_found)));
 
-    // It stays when its last member has gone, however long ago.
+    // The group remains after its last member has left, for any length of time.
     world.pass(45_000);
     let empty = ("share".to_owned(), "share", "Empty");
     assert_eq!(listed(&mut world), std::slice::from_ref(&empty));
@@ -136,7 +136,7 @@ fn a_name_is_of_one_kind_of_group_until_it_is_deleted() {
     assert_eq!(others(&mut world), refused);
     world.check_replay();
 
-    // What it has done is forgotten first.
+    // The group's partition state must be deleted first.
     let delete = || Request::DeleteGroups(vec!["g".to_owned()]);
     let left = Answer::Left(vec![Err(ResponseError::NonEmptyGroup)]);
     assert_eq!(world.ask(delete()), left);

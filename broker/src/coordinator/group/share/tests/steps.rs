@@ -1,11 +1,11 @@
-//! One step after the other.
+//! Step-by-step scenarios.
 
 use super::*;
 use crate::coordinator::group::share::topics::TopicsAsked;
 use kafka_protocol::error::ResponseError;
 
 fn error(result: Result<Reply, Refused>) -> ResponseError {
-    result.expect_err("refused").error
+    result.expect_err("rejected").error
 }
 
 #[test]
@@ -17,7 +17,7 @@ fn members_share_partitions_and_nobody_waits_long() {
     a.beat(&mut world, false).unwrap();
     assert_eq!((a.epoch, a.count(), a.next_ms), (1, 2, 5_000));
     assert_eq!(world.group.state_name(), "Stable");
-    // The last assignment was a moment ago: b comes again when the next one is due.
+    // The last assignment is recent, so `b` is asked to return when the next one is due.
     world.pass(100);
     b.beat(&mut world, false).unwrap();
     assert_eq!((b.count(), b.next_ms), (0, 900));
@@ -50,13 +50,13 @@ fn who_is_no_member_is_told_so() {
     );
     let fenced = ResponseError::FencedMemberEpoch;
     assert_eq!(error(world.beat(&a.heartbeat(7))), fenced);
-    // It may not have had the answer that raised its epoch.
+    // The member may have missed the response that raised its epoch.
     world.grow("t", 4);
     world.pass(1_000);
     a.beat(&mut world, true).unwrap();
     let reply = a.beat(&mut world, false).unwrap();
     assert_eq!(reply.epoch, 2);
-    // Two behind is too old; but it may join anew at any time.
+    // An epoch that is two behind is fenced, but the member may rejoin at any time.
     for partitions in [5, 6] {
         world.grow("t", partitions);
         world.pass(1_000);
@@ -97,7 +97,8 @@ fn heartbeats_that_say_nothing_are_refused() {
     world.beat(&right).unwrap();
 }
 
-/// [`TopicsAsked`] of the topic `t`: how many partitions it had when the group came to it.
+/// Performs a [`TopicsAsked`] on topic `t`, and returns its partition count when the group first
+/// used it.
 fn first_partitions(world: &mut World, asked: fn(Vec<uuid::Uuid>) -> TopicsAsked) -> Option<i32> {
     let id = world.turn.image.topic("t").expect("a topic").id;
     let asked = asked(vec![id]);
@@ -112,16 +113,16 @@ fn partitions_that_are_added_to_a_known_topic_are_told_from_the_first() {
     let mut world = World::new(2);
     let mut a = Client::new("a", &["t", "later"]);
     a.beat(&mut world, false).unwrap();
-    // It grows before the group has read anything of it, and before its coordinator has noticed.
+    // The topic grows before the group has read from it, and before the coordinator has noticed.
     world.grow("t", 5);
     assert_eq!(first_partitions(&mut world, TopicsAsked::Read), Some(2));
     a.beat(&mut world, false).unwrap();
     assert_eq!(first_partitions(&mut world, TopicsAsked::Read), Some(2));
-    // Another coordinator knows as well, also when nobody is subscribed any more.
+    // The count survives a coordinator change, even if no member subscribes any more.
     world.beat(&a.heartbeat(-1)).unwrap();
     world.group = world.replayed();
     assert_eq!(first_partitions(&mut world, TopicsAsked::Read), Some(2));
-    // A new topic of the same name is another one.
+    // A recreated topic is a different topic.
     world.set_topic("t", 3);
     assert_eq!(world.group.topics.used.len(), 0);
     assert_eq!(first_partitions(&mut world, TopicsAsked::Read), Some(3));
@@ -179,7 +180,7 @@ fn forgetting_is_finished_by_a_later_call() {
             .ask_topics(&world.turn, &forget, &mut world.written);
         topics.unwrap().len()
     };
-    // The first one who asks may die before the leaders are told.
+    // The first caller may fail before it has contacted the leaders.
     assert_eq!((forget(&mut world), forget(&mut world)), (1, 1));
     world.group = world.replayed();
     assert_eq!(forget(&mut world), 1);
