@@ -1,5 +1,5 @@
-//! What requests change of users, rules, quotas and settings, for the audit log. It is read from
-//! the request and its answer, so that whoever answers need not think of it.
+//! Audits the changes that requests make to users, ACLs, quotas and settings. They are derived from
+//! the request and its response, so handlers need no audit code.
 
 use super::api::context::RequestContext;
 use super::wire::reply::{Answer, Head, Reply, codec_version};
@@ -18,10 +18,10 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{Decodable, HeaderVersion, Message, Request, StrBytes};
 use std::collections::{BTreeSet, HashMap};
 
-/// What a request has changed, by its bytes and its answer.
+/// Derives the changes from a request's bytes and its response.
 type Tell = fn(Head, Bytes, Option<&Reply>) -> Vec<Change>;
 
-/// A request that changes something, and whose changes the audit log is told when it is over.
+/// A mutating request, whose changes are written to the audit log when it completes.
 pub struct Noted {
     context: RequestContext,
     head: Head,
@@ -31,7 +31,7 @@ pub struct Noted {
 }
 
 impl Noted {
-    /// `None` for a request that changes no such thing.
+    /// Returns `None` for a request that changes nothing audited.
     pub fn of(context: &RequestContext, head: Head, body: &Bytes) -> Option<Noted> {
         if !context.broker.audit.is_on() {
             return None;
@@ -45,7 +45,7 @@ impl Noted {
         })
     }
 
-    /// Lets the answer pass.
+    /// Wraps the response future, to audit the changes when it completes.
     pub fn with(mut self, answer: Answer) -> Answer {
         Box::pin(async move {
             let reply = answer.await;
@@ -63,7 +63,7 @@ impl Noted {
     }
 }
 
-/// A client that leaves before its answer may have changed something all the same.
+/// The change may have been made even if the client disconnects before the response.
 impl Drop for Noted {
     fn drop(&mut self) {
         if !self.is_told {
@@ -102,7 +102,7 @@ fn read<M: Decodable + Message + HeaderVersion>(head: Head, reply: &Reply) -> Op
     let mut bytes = BytesMut::with_capacity(reply.len());
     let pieces = reply.pieces.iter();
     pieces.for_each(|piece| bytes.extend_from_slice(piece.bytes()));
-    // Its length.
+    // Skip the length prefix.
     bytes.try_get_i32().ok()?;
     let mut bytes = bytes.freeze();
     ResponseHeader::decode(&mut bytes, M::header_version(head.version)).ok()?;
@@ -110,14 +110,14 @@ fn read<M: Decodable + Message + HeaderVersion>(head: Head, reply: &Reply) -> Op
 }
 
 trait Changes: Request<Response: Default> {
-    /// What has changed, and what has not, by what the client is told.
+    /// The requested changes, each with the outcome that the response reports.
     fn changes(&self, response: &Self::Response) -> Vec<Change>;
 }
 
-/// Why a change was not made, by what the client is told of it.
+/// The reason why a change was rejected, according to the response.
 fn refusal(told: Option<(i16, &Option<StrBytes>)>) -> Option<String> {
     let Some((code, message)) = told else {
-        return Some("the client was told nothing".to_owned());
+        return Some("no response was sent to the client".to_owned());
     };
     let error = ResponseError::try_from_code(code)?;
     Some(match message {
@@ -146,7 +146,7 @@ impl Changes for CreateAclsRequest {
     }
 }
 
-/// One line a rule that is gone, and one for what found none.
+/// One record per deleted ACL, and one per filter that failed.
 impl Changes for DeleteAclsRequest {
     fn changes(&self, response: &DeleteAclsResponse) -> Vec<Change> {
         let mut changes = Vec::new();
@@ -183,10 +183,11 @@ impl Changes for DeleteAclsRequest {
     }
 }
 
-/// A rule in Kafka's numbers: kind of resource and of pattern, operation, and whether it allows.
+/// An ACL in Kafka's wire form. `numbers` holds the resource type, pattern type, operation and
+/// permission type.
 struct Acl<'a> {
     numbers: [i8; 4],
-    /// Name, principal, host.
+    /// Resource name, principal and host.
     texts: [&'a StrBytes; 3],
 }
 
@@ -279,7 +280,7 @@ fn kind_of_settings(resource_type: i8) -> &'static str {
     }
 }
 
-/// A value is told only where it is known to be no secret.
+/// Shows a value only if its setting is known not to be a secret.
 fn assignment(kind: i8, (name, sign): (&str, &str), value: Option<&StrBytes>) -> String {
     let setting = match kind {
         2 => topic_setting(name).map(|s| s.kind),
@@ -297,7 +298,7 @@ fn assignment(kind: i8, (name, sign): (&str, &str), value: Option<&StrBytes>) ->
 
 impl Changes for AlterClientQuotasRequest {
     fn changes(&self, response: &AlterClientQuotasResponse) -> Vec<Change> {
-        // An entity that comes twice is answered once.
+        // An entity that is listed twice has only one result.
         let told = response.entries.iter().map(|told| {
             let parts = told.entity.iter();
             let parts = parts.map(|p| (&p.entity_type, p.entity_name.as_ref()));
@@ -354,7 +355,7 @@ impl Changes for AlterUserScramCredentialsRequest {
     }
 }
 
-/// A token logs in as its owner.
+/// A token authenticates as its owner.
 impl Changes for CreateDelegationTokenRequest {
     fn changes(&self, response: &CreateDelegationTokenResponse) -> Vec<Change> {
         let is_told = response.error_code != 0 || !response.token_id.is_empty();
@@ -382,7 +383,7 @@ mod tests {
     use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
     use kafka_protocol::protocol::Encodable;
 
-    /// As the dispatcher sees them.
+    /// Derives the changes from encoded messages, as the dispatcher does.
     fn told<R: Changes + Encodable>(request: &R, response: Option<&R::Response>) -> Vec<Change> {
         let head = Head {
             version: R::VERSIONS.min,
@@ -391,7 +392,7 @@ mod tests {
         let mut body = BytesMut::new();
         request.encode(&mut body, head.version).expect("encoded");
         let reply = response.map(|response| head.encode(response).expect("encoded"));
-        let tell = teller(R::KEY).expect("it changes something");
+        let tell = teller(R::KEY).expect("the API is audited");
         tell(head, body.freeze(), reply.as_ref())
     }
 
@@ -448,7 +449,7 @@ mod tests {
             vec![user.with_entity_name(Some(text(name)))]
         };
         let entry = |name| EntryData::default().with_entity(user(name));
-        // The broker answers an entity that comes twice once.
+        // The broker returns one result for an entity that is listed twice.
         let request = AlterClientQuotasRequest::default()
             .with_entries(["ann", "ann", "bob", "cid"].map(entry).to_vec());
         let result = |name, code| {

@@ -1,7 +1,8 @@
-//! One client connection: requests are read and started in order, answers written in order.
+//! One client connection. Requests are read and started in order, and responses are written in
+//! order.
 //!
-//! Many requests of a connection may be under way at once; what has to happen in order (proposing a
-//! batch) happens while the request is started.
+//! Many requests of a connection may be in flight at once. Work that must be ordered, such as
+//! proposing a batch, happens while the request is started.
 
 use super::api::records::fetch_session::FetchSessions;
 use super::frame::{self, FrameError};
@@ -31,7 +32,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::error::Elapsed;
 use tokio::time::{sleep, timeout};
 
-/// Requests of one connection that may be under way at once.
+/// Maximum number of requests in flight on one connection.
 const PIPELINE: usize = 64;
 /// When the broker closes a connection, requests in flight have this long to finish. A user that
 /// removes itself still gets the response.
@@ -39,14 +40,14 @@ const CLOSE_GRACE: Duration = Duration::from_secs(1);
 /// A response that takes longer to write is stalled.
 const STALLED_AFTER: Duration = Duration::from_secs(5);
 
-/// What all clients of this protocol share.
+/// State shared by all Kafka client connections.
 #[derive(Clone)]
 pub struct Clients {
     pub broker: Arc<Broker>,
     pub fetch_sessions: Arc<FetchSessions>,
 }
 
-/// Serves one client until it leaves, errs, or the broker stops.
+/// Serves one client until it disconnects, violates the protocol or the broker stops.
 pub async fn serve(
     stream: Stream,
     session: Session,
@@ -59,7 +60,7 @@ pub async fn serve(
         clients.broker.audit.recognized(&session);
         return converse(halves, session, connection, clients, stop).await;
     };
-    // Clients retry after a closed connection, but take a failed authentication as final.
+    // Clients retry after a closed connection, but treat a failed authentication as final.
     if !clients.broker.has_caught_up() {
         tracing::debug!(%session, "closing a connection: not caught up with the metadata yet");
         return halves.1.say_goodbye().await;
@@ -81,7 +82,7 @@ pub async fn serve(
     }
 }
 
-/// When the client's certificate expires, if it has presented one.
+/// The expiry time of the client's certificate, if it presented one.
 fn certificate_expires_at_ms(stream: &Stream) -> Option<i64> {
     let Stream::Tls(stream) = stream else {
         return None;
@@ -91,7 +92,7 @@ fn certificate_expires_at_ms(stream: &Stream) -> Option<i64> {
     Some(certificate.expires_at.saturating_mul(1000))
 }
 
-/// Serves a client of whom it is known who it is.
+/// Serves a client whose principal is established.
 pub async fn converse(
     (read, mut write): (ReadHalf, WriteHalf),
     session: Session,
@@ -114,7 +115,8 @@ pub async fn converse(
             () = connection.closed() => {}
             () = conversation.read_requests(read, started) => {}
         }
-        // Whoever asks no more gets nothing more to work on: answers may be waiting for records.
+        // A client that sends no more requests must not acquire more records, but its pending
+        // fetches may still be waiting for some.
         shares.end_connection(session);
     };
     let writer = conversation.write_answers(&mut write, answers);
@@ -125,7 +127,7 @@ pub async fn converse(
     tokio::select! {
         ((), result) = async { tokio::join!(reader, writer) } => {
             if let Err(error) = result {
-                tracing::debug!(%session, "connection: {error}");
+                tracing::debug!(%session, "connection failed: {error}");
             }
         }
         () = closed => {}
@@ -138,7 +140,7 @@ pub async fn converse(
     write.say_goodbye().await;
 }
 
-/// What the reader and the writer of a connection share.
+/// State shared by the reader and the writer of a connection.
 struct Conversation<'a> {
     clients: &'a Clients,
     session: Arc<Session>,
@@ -148,9 +150,9 @@ struct Conversation<'a> {
 
 struct UnderWay {
     started: Started,
-    /// Held until the answer is written.
+    /// Held until the response is written.
     _memory: Held,
-    /// As well; tells whoever waits for that.
+    /// Also held until then. Dropping it wakes the reader, if it is waiting.
     _answered: Option<oneshot::Sender<()>>,
 }
 
@@ -161,7 +163,7 @@ impl Conversation<'_> {
         loop {
             let frame = tokio::select! {
                 frame = self.read_frame(&mut read) => frame,
-                // The writer has given up.
+                // The writer has stopped.
                 () = started.closed() => return,
             };
             let (frame, lease) = match frame {
@@ -174,7 +176,7 @@ impl Conversation<'_> {
             }
             let is_proof = login::is_proof(session, &frame);
             let (answered, until_answered) = is_proof.then(oneshot::channel).unzip();
-            // A defect in one handler ends this connection, not the broker.
+            // A panic in one handler ends this connection, not the broker.
             let begun = AssertUnwindSafe(self.start(frame, lease)).catch_unwind();
             let (request, memory) = match begun.await {
                 Ok(Ok(begun)) => begun,
@@ -195,14 +197,16 @@ impl Conversation<'_> {
             if started.send(under_way).await.is_err() {
                 return;
             }
-            // Whether its client may ask for more, and until when, is known then.
+            // The outcome of the authentication decides whether, and until when, the client may
+            // send more requests.
             if let Some(until_answered) = until_answered {
                 let _ = until_answered.await;
             }
         }
     }
 
-    /// The next frame, once the client's throttle time is over; `None` when the client is idle.
+    /// Reads the next frame once the client's throttle time is over. Returns `None` after the idle
+    /// timeout.
     async fn read_frame(
         &self,
         read: &mut BufReader<ReadHalf>,
@@ -313,7 +317,7 @@ impl Conversation<'_> {
         } else if error.is::<Exceeded>() {
             tracing::warn!(%session, api, "closing a connection: {error}");
         } else {
-            tracing::error!(api, "cannot answer: {error}");
+            tracing::error!(api, "cannot send a response: {error}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Finds who answers a request.
+//! Routes a request to its handler.
 
 use super::api::cluster::api_versions;
 use super::api::context::RequestContext;
@@ -27,16 +27,16 @@ use std::time::Instant;
 /// connections of its thread.
 const HEAVY_BYTES: usize = 8 << 20;
 
-/// A request under way.
+/// A request in flight.
 pub struct Started {
     /// Name of the API.
     pub api: &'static str,
     pub began: Instant,
     pub bytes: usize,
     pub answer: Answer,
-    /// Where anybody has a quota.
+    /// `None` if no quotas are configured.
     pub bill: Option<Arc<Bill>>,
-    /// To be ended when the answer was sent.
+    /// Ended once the response is sent.
     pub trace: Option<Arc<Request>>,
 }
 
@@ -50,14 +50,14 @@ pub struct Parsed {
     head: Head,
     client_id: Option<StrBytes>,
     body: Bytes,
-    /// ApiVersions in a version that is not served.
+    /// Set for ApiVersions in an unsupported version.
     downgrade: bool,
 }
 
 /// Checks a frame without decoding its body.
 ///
 /// # Errors
-/// Why the connection has to be closed.
+/// Returns the reason why the connection must be closed.
 pub fn parse(mut frame: Bytes) -> Result<Parsed, String> {
     let bytes = frame.len() + 4;
     let (Some(key), Some(version), Some(correlation_id)) = (
@@ -69,7 +69,7 @@ pub fn parse(mut frame: Bytes) -> Result<Parsed, String> {
     };
     let (key, version) = (i16::from_be_bytes(key), i16::from_be_bytes(version));
     let api = find(key).ok_or_else(|| match ApiKey::try_from(key) {
-        Ok(api) => format!("API {api:?} is not served"),
+        Ok(api) => format!("API {api:?} is not supported"),
         Err(()) => format!("unknown API key {key}"),
     })?;
     let mut head = Head {
@@ -78,9 +78,9 @@ pub fn parse(mut frame: Bytes) -> Result<Parsed, String> {
     };
     if !api.serves(version) {
         if api.key != ApiKey::ApiVersions as i16 {
-            return Err(format!("{} v{version} is not served", api.name()));
+            return Err(format!("{} v{version} is not supported", api.name()));
         }
-        // KIP-511: a version 0 answer that tells what is served.
+        // KIP-511: respond in version 0 with the supported versions.
         head.version = 0;
         return Ok(Parsed {
             bytes,
@@ -115,12 +115,12 @@ pub fn parse(mut frame: Bytes) -> Result<Parsed, String> {
     })
 }
 
-/// Says which request an error is about.
+/// Prefixes an error with the request's API and version.
 fn of_request(api: &Api, head: Head) -> impl Fn(String) -> String {
     move |error| format!("{} v{} request: {error}", api.name(), head.version)
 }
 
-/// Starts a request. An error closes the connection, with its text in the log.
+/// Starts a request. An error is logged and closes the connection.
 pub fn start(
     clients: &Clients,
     session: &Arc<Session>,
@@ -146,7 +146,7 @@ fn start_here(
     request: Parsed,
 ) -> Result<Started, String> {
     let began = Instant::now();
-    // Every client takes a closed connection for an error after which it may try again.
+    // Every client treats a closed connection as a retriable error.
     if let Some(reason) = clients.broker.audit.refusal() {
         return Err(reason.to_owned());
     }
@@ -160,7 +160,7 @@ fn start_here(
         ..
     } = request;
     if !api.needs.is_empty() && !clients.broker.can_judge(&session.principal) {
-        return Err("the broker has not heard yet which rules have changed".to_owned());
+        return Err("the broker has not caught up with ACL changes yet".to_owned());
     }
     let quotas = &clients.broker.quotas;
     let bill = quotas.bill(&session.principal, client_id.as_deref());
@@ -200,7 +200,7 @@ fn start_here(
     })
 }
 
-/// Where somebody wants traces, they tell of requests that write or read records.
+/// Starts a trace for a request that writes or reads records, if tracing is enabled.
 fn traced(
     broker: &Broker,
     api: &Api,
@@ -213,11 +213,11 @@ fn traced(
     Some(traces.begin(&broker.cluster, client_id.unwrap_or_default(), began))
 }
 
-/// Decodes a frame as [`parse`] and [`start`] do, and lets the request go: the bytes that come after it. Needs
-/// no broker: this is what fuzzing and property tests drive.
+/// Decodes a frame as [`parse`] and [`start`] do, discards the request and returns the number of
+/// trailing bytes. Needs no broker, so that fuzzing and property tests can drive it.
 ///
 /// # Errors
-/// Why a connection would be closed.
+/// Returns the reason why a connection would be closed.
 pub fn decode_frame(frame: Bytes) -> Result<usize, String> {
     let parsed = parse(frame)?;
     if parsed.downgrade {

@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout};
 
 /// The first bytes of a TLS handshake. As the length of a request they would mean 369 MB.
 const TLS_HANDSHAKE: [u8; 2] = [0x16, 3];
-/// A client has this long for each [`PROGRESS_BYTES`] of a message that it has begun.
+/// A client has this long for each [`PROGRESS_BYTES`] of a message that it has started.
 const STALL_MAX: Duration = Duration::from_secs(10);
 const PROGRESS_BYTES: usize = 16 << 10;
 /// A client has this long for a whole message. Time spent waiting for memory does not count.
@@ -22,9 +22,9 @@ const RECEIVE_MAX: Duration = Duration::from_secs(60);
 pub enum FrameError {
     #[error("the client disconnected")]
     Disconnected,
-    #[error("it speaks TLS, and this listener does not")]
+    #[error("the client uses TLS, but this listener is plaintext")]
     Tls,
-    #[error("a request of {length} bytes; {setting} = {max}")]
+    #[error("invalid request size of {length} bytes; {setting} = {max}")]
     Length {
         length: i32,
         setting: &'static str,
@@ -37,7 +37,7 @@ pub enum FrameError {
 /// Reads the length of the next message, which `setting` limits to `max`.
 ///
 /// # Errors
-/// At the end of the stream, or when the length is invalid.
+/// Fails at the end of the stream, or if the length is invalid.
 pub async fn read_length(
     read: &mut (impl AsyncRead + Unpin),
     setting: &'static str,
@@ -61,7 +61,7 @@ pub async fn read_length(
 /// Reads the `length` bytes of a message. The lease covers their memory.
 ///
 /// # Errors
-/// When the client disconnects or sends too slowly.
+/// Fails if the client disconnects or sends too slowly.
 pub async fn read_body(
     read: &mut (impl AsyncRead + Unpin),
     length: usize,
@@ -144,7 +144,7 @@ mod tests {
 
     const MIB: usize = 1 << 20;
 
-    /// Receives a message that never ends, in pieces, as if the broker had `waited` for it already.
+    /// Receives an endless message in chunks, as if the broker had already `waited` for it.
     async fn receive(piece_bytes: usize, waited: Duration, last_progress: Duration) -> FrameError {
         let (mut client, mut broker) = duplex(MIB);
         let sender = tokio::spawn(async move {
@@ -183,7 +183,7 @@ mod tests {
     async fn announced_bytes_are_not_charged() {
         let (pool, reserve) = (Pool::new(128 * MIB), Reserve::default());
         let (mut client, mut broker) = duplex(MIB);
-        client.write_all(&[0; 8 << 10]).await.expect("room");
+        client.write_all(&[0; 8 << 10]).await.expect("buffer space");
         let mut stalled = pin!(read_body(&mut broker, 70 * MIB, &pool, &reserve));
         assert!(stalled.as_mut().now_or_never().is_none());
         assert!(pool.try_take(63 * MIB).is_some());

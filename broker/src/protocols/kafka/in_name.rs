@@ -1,9 +1,9 @@
-//! Requests that one broker makes of another in a client's name: a front end at one broker, which
-//! has found out who its user is, can ask any broker, and gets what that user would get.
+//! Requests that one broker forwards to another on behalf of a client. A front end that has
+//! authenticated its user can call any broker and receives what that user would.
 //!
-//! They go by the port for brokers alone, so no client can speak in another's name. The other
-//! broker's own [`dispatch`] answers them, with the rights of the client and in its audit log.
-//! Large answers come in [`parts`].
+//! Forwarded requests use only the inter-broker port, so no client can impersonate another. The
+//! target broker's [`dispatch`] handles them with the client's permissions and records them in its
+//! audit log. Large responses are returned in [`parts`].
 
 mod parts;
 
@@ -31,22 +31,22 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidelog_replication::BrokerId;
 
-/// Largest request, and largest part of an answer: brokers hear by the same stream that the others
-/// live.
+/// Maximum size of a request and of a response part. The same stream carries the brokers'
+/// heartbeats.
 pub const MESSAGE_BYTES_MAX: usize = 1 << 20;
-/// Longest wait for an answer, long polls included.
+/// Maximum wait for a response, including long polls.
 pub const WAIT_MAX: Duration = Duration::from_secs(60);
-/// Largest answer, as clients have it.
+/// Maximum size of a response, the same as in the client.
 const ANSWER_BYTES_MAX: usize = 128 << 20;
-/// What the way there and back may take in addition.
+/// Additional time allowed for the round trip.
 const WAY_LIMIT: Duration = Duration::from_secs(5);
 
-/// Of an answer's own length, before it.
+/// Size of a response's length prefix.
 const LENGTH_BYTES: usize = 4;
 
-/// A login belongs to a connection, and there is none. Who may ask for delegation tokens depends on
-/// it: whoever has logged in by a token would get others for ever. A share session ends with its
-/// connection, too.
+/// APIs that need a client connection, which a forwarded request lacks. Authentication belongs to a
+/// connection. Delegation token APIs depend on it: otherwise a client authenticated by a token
+/// could obtain new ones forever. A share session ends with its connection.
 const NOT_SERVED: [ApiKey; 8] = [
     ApiKey::SaslHandshake,
     ApiKey::SaslAuthenticate,
@@ -58,25 +58,25 @@ const NOT_SERVED: [ApiKey; 8] = [
     ApiKey::ShareAcknowledge,
 ];
 
-/// In whose name something is asked.
+/// The client on whose behalf a request is forwarded.
 #[derive(Debug, Clone)]
 pub struct Client {
     pub principal: Principal,
-    /// Where it is: rules may be for some addresses only.
+    /// The client's address, to which ACLs may be restricted.
     pub peer: SocketAddr,
-    /// The listener by whose addresses it reaches brokers.
+    /// The listener whose advertised addresses the client uses.
     pub listener: String,
-    /// What it calls itself; quotas may be for that.
+    /// The client ID, to which quotas may apply.
     pub client_id: String,
 }
 
 impl Client {
-    /// Asks broker `to`, which may be this one, and waits for as long as `limit`, but no longer
+    /// Sends a request to broker `to`, which may be this one. Waits up to `limit`, but no longer
     /// than [`WAIT_MAX`].
     ///
     /// # Errors
-    /// When there is no answer. What a client is refused is part of its answer. After
-    /// `NETWORK_EXCEPTION` and `REQUEST_TIMED_OUT` the request may have been carried out.
+    /// Fails if there is no response; errors for the client are part of the response. After
+    /// `NETWORK_EXCEPTION` or `REQUEST_TIMED_OUT` the request may have been executed.
     pub async fn ask<R: Request>(
         &self,
         cluster: &Cluster,
@@ -103,11 +103,11 @@ impl Client {
         R::Response::decode(&mut answer, version).map_err(malformed)
     }
 
-    /// As [`Client::ask`], with the request's bytes as a client sends them, its header first, and
-    /// for the answer's; both without their length. Empty where a client gets no answer.
+    /// Like [`ForwardedClient::send`], with raw request and response bytes that include the header
+    /// but not the length prefix. The result is empty if the request has no response.
     ///
     /// # Errors
-    /// Those of [`Client::ask`].
+    /// See [`ForwardedClient::send`].
     pub async fn ask_frame(
         &self,
         cluster: &Cluster,
@@ -124,10 +124,10 @@ impl Client {
         Ok(all.freeze())
     }
 
-    /// As [`Client::ask_frame`], for an answer that is passed on as it comes.
+    /// Like [`ForwardedClient::send_frame`], but returns the response as a stream of parts.
     ///
     /// # Errors
-    /// Those of [`Client::ask`].
+    /// See [`ForwardedClient::send`].
     pub async fn ask_parts<'a>(
         &self,
         cluster: &'a Cluster,
@@ -150,7 +150,7 @@ impl Client {
         let told = told(cluster, to, call, limit + WAY_LIMIT).await?;
         let len = told.answer.len() + told.left as usize;
         if len > ANSWER_BYTES_MAX {
-            return Err(too_large("an answer", len, ANSWER_BYTES_MAX));
+            return Err(too_large("a response", len, ANSWER_BYTES_MAX));
         }
         Ok(InParts {
             cluster,
@@ -163,11 +163,11 @@ impl Client {
     }
 }
 
-/// An answer on its way, without its length.
+/// A response that is being received, without its length prefix.
 pub struct InParts<'a> {
     cluster: &'a Cluster,
     to: BrokerId,
-    /// What the other broker knows it by.
+    /// The ID under which the other broker keeps the response.
     number: u64,
     len: usize,
     /// The first part.
@@ -176,20 +176,20 @@ pub struct InParts<'a> {
 }
 
 impl InParts<'_> {
-    /// Bytes of all parts.
+    /// Total size of all parts.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether a client gets no answer.
+    /// Whether the request has no response.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// `None` at the end.
+    /// Returns the next part, or `None` at the end.
     ///
     /// # Errors
-    /// When the rest has been lost.
+    /// Fails if the rest of the response is no longer available.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Refused> {
         if self.read == self.len {
             return Ok(None);
@@ -206,14 +206,17 @@ impl InParts<'_> {
         };
         self.read += part.len();
         if part.is_empty() || self.read > self.len {
-            let reason = format!("broker {} has sent another answer than it said", self.to);
+            let reason = format!(
+                "broker {} sent a response whose length differs from the announced one",
+                self.to
+            );
             return Err(Refused::new(ResponseError::UnknownServerError, reason));
         }
         Ok(Some(part))
     }
 }
 
-/// What another broker tells of a request.
+/// Calls another broker and returns its reply.
 async fn told(
     cluster: &Cluster,
     to: BrokerId,
@@ -224,7 +227,7 @@ async fn told(
     let refused = |error, reason: &str| Refused::new(error, format!("broker {to} {reason}"));
     let reply = reply.map_err(|error| refused(error, "cannot be reached"))?;
     let Some(told) = reply.told else {
-        let reason = "takes no requests in the name of clients yet: upgrade it";
+        let reason = "does not support forwarded requests: upgrade it";
         return Err(refused(ResponseError::UnsupportedVersion, reason));
     };
     match i16::try_from(told.code).map(ResponseError::try_from_code) {
@@ -238,20 +241,20 @@ fn too_large(what: &str, bytes: usize, limit: usize) -> Refused {
     Refused::new(
         ResponseError::MessageTooLarge,
         format!(
-            "cannot send {what} of {bytes} bytes: between brokers the limit is {limit}; ask for less \
-             at a time"
+            "cannot forward {what} of {bytes} bytes: the limit between brokers is {limit}; \
+             request less at a time"
         ),
     )
 }
 
-/// Answers what another broker asks in the name of a client.
+/// Handles a request that another broker forwarded on behalf of a client.
 pub async fn answer(broker: &Arc<Broker>, asked: AskAsClient) -> Told {
     served(broker, asked).await.unwrap_or_else(refusal)
 }
 
-/// Answers with the next part of what was asked before.
+/// Returns the next part of an earlier response.
 pub fn answer_rest(broker: &Broker, asked: &AskRest) -> Told {
-    // The length at the beginning is not sent.
+    // The length prefix is not sent.
     let from = LENGTH_BYTES + asked.from as usize;
     match broker.unfetched.part(asked.number, from) {
         Some(part) => Told {
@@ -262,7 +265,7 @@ pub fn answer_rest(broker: &Broker, asked: &AskRest) -> Told {
         },
         None => refusal(Refused::new(
             ResponseError::RequestTimedOut,
-            "has not kept the rest of its answer".to_owned(),
+            "no longer has the rest of the response".to_owned(),
         )),
     }
 }
@@ -286,25 +289,26 @@ async fn served(broker: &Arc<Broker>, asked: AskAsClient) -> Result<Told, Refuse
         .map(|key| i16::from_be_bytes(*key));
     if let Some(api) = NOT_SERVED.iter().find(|api| Some(**api as i16) == key) {
         return Err(invalid(format!(
-            "serves no {api:?} in the name of a client"
+            "does not accept forwarded {api:?} requests"
         )));
     }
     if let Some(reason) = broker.audit.refusal() {
-        let reason = format!("serves nobody: {reason}");
+        let reason = format!("is rejecting all requests: {reason}");
         return Err(Refused::new(ResponseError::KafkaStorageError, reason));
     }
     let peer = asked.peer.parse();
-    let peer = peer.map_err(|_| invalid(format!("knows no address {:?}", asked.peer)))?;
+    let peer =
+        peer.map_err(|_| invalid(format!("cannot parse the client address {:?}", asked.peer)))?;
     let listener = Listener::of(&broker.cluster.config, &asked.listener);
     let session = Session::new(Principal::named(&asked.user), peer, Arc::new(listener));
     let clients = Clients {
         broker: broker.clone(),
-        // Each request stands for itself.
+        // Forwarded requests are independent, so there are no fetch sessions.
         fetch_sessions: Arc::new(FetchSessions::new(0)),
     };
     let limit = Duration::from_millis(asked.limit_ms.into()).min(WAIT_MAX);
     let answered = async {
-        let refused = |reason| invalid(format!("refuses it: {reason}"));
+        let refused = |reason| invalid(format!("rejected the request: {reason}"));
         let (memory, connection) = (&broker.request_memory, Arc::<Connection>::default());
         let frame_bytes = asked.frame.len();
         let request = dispatch::parse(asked.frame).map_err(refused)?;
@@ -321,13 +325,13 @@ async fn served(broker: &Arc<Broker>, asked: AskAsClient) -> Result<Told, Refuse
     };
     let answered = tokio::time::timeout(limit, answered).await;
     let reply = answered.map_err(|_| {
-        let reason = format!("has no answer after {limit:?}; let the request wait for less");
+        let reason = format!("did not respond within {limit:?}; reduce the request's wait time");
         Refused::new(ResponseError::RequestTimedOut, reason)
     })??;
     let reply = reply.unwrap_or_default();
     let Part { bytes, left } = Part::of(&reply, LENGTH_BYTES);
     if left > 0 && !asked.takes_parts {
-        return Err(too_large("an answer", reply.len(), MESSAGE_BYTES_MAX));
+        return Err(too_large("a response", reply.len(), MESSAGE_BYTES_MAX));
     }
     Ok(Told {
         answer: bytes,

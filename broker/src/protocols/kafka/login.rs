@@ -1,8 +1,8 @@
-//! The beginning of a connection where clients log in: nothing else is answered before, and it may
-//! take little time and memory.
+//! The SASL authentication phase of a connection. No other request is served before it completes,
+//! and its time and memory are limited.
 //!
-//! What a client proves itself with comes in SaslAuthenticate requests or, after a SaslHandshake of
-//! version 0, as it is, behind its length.
+//! The client sends its SASL messages in SaslAuthenticate requests or, after SaslHandshake version
+//! 0, as raw length-prefixed frames.
 
 use super::connection::Clients;
 use super::dispatch;
@@ -25,23 +25,23 @@ use tidelog_net::{ReadHalf, WriteHalf};
 use tokio::io::AsyncWriteExt;
 use tokio::time::{sleep, timeout};
 
-/// A client that has not logged in by then is slow on purpose, or gone.
+/// A client that has not authenticated by then is deliberately slow or gone.
 const LIMIT: Duration = Duration::from_secs(30);
-/// More than any client needs: two for versions, one for the mechanism, three to prove itself.
+/// More than any client needs: two for versions, one for the mechanism and three to authenticate.
 const MESSAGES_MAX: usize = 16;
 
-/// What a client hears after a message by which it proves who it is.
+/// The outcome of one SASL message from a client.
 pub enum Heard {
     Answer(Vec<u8>),
-    /// The second: how long the login holds, if not for good.
+    /// The final server message, and the session lifetime if it is limited.
     LoggedIn(Vec<u8>, Option<Duration>),
-    /// In Kafka's words, which tell no secrets.
+    /// The error in Kafka's wording, which reveals no secrets.
     Refused(String),
-    /// There is no exchange under way.
+    /// No SASL exchange is in progress.
     OutOfTurn,
 }
 
-/// Lets a new client log in; returns the session that is to go on.
+/// Authenticates a new client and returns its session.
 pub async fn log_in(
     halves: (&mut ReadHalf, &mut WriteHalf),
     session: Session,
@@ -51,17 +51,17 @@ pub async fn log_in(
 ) -> Option<Session> {
     let session = Arc::new(session);
     let limit = LIMIT.min(session.listener.idle_max);
-    // In a box: the connection would have the room for it as long as it lives.
+    // Boxed, so that the connection's future does not keep this memory for its whole life.
     let talk = Box::pin(talk(halves, &session, connection, gate, clients));
     let talked = timeout(limit, talk).await;
     let reason = match talked {
         Ok(Ok(Some(principal))) => return Some(session.of(principal)),
-        // It has left, or heard why not.
+        // The client disconnected or was sent an error.
         Ok(Ok(None)) => None,
         Ok(Err(reason)) => Some(reason),
-        Err(_) => Some(format!("it has not logged in within {limit:?}")),
+        Err(_) => Some(format!("the client did not authenticate within {limit:?}")),
     };
-    // Many a client leaves as soon as it hears that its token is no good.
+    // Many clients disconnect as soon as they learn that their token is invalid.
     let left = session.login.as_ref().and_then(|login| login.take());
     let by = left.as_ref().map_or("", |left| left.mechanism().name());
     if let Some(Refusal { user, reason, .. }) = left.and_then(Exchange::into_refusal) {
@@ -91,7 +91,7 @@ async fn talk(
         let written = if login.is_bare() {
             let answer = match hear(&clients.broker, session, connection, &frame).await {
                 Heard::Answer(answer) | Heard::LoggedIn(answer, _) => answer,
-                // Without headers there is no way to say more.
+                // Raw frames cannot carry an error.
                 Heard::Refused(_) | Heard::OutOfTurn => return Ok(None),
             };
             let length = u32::try_from(answer.len()).unwrap_or(0).to_be_bytes();
@@ -110,10 +110,12 @@ async fn talk(
             return Ok(Some(principal.clone()));
         }
     }
-    Err(format!("it has not logged in with {MESSAGES_MAX} messages"))
+    Err(format!(
+        "the client did not authenticate within {MESSAGES_MAX} messages"
+    ))
 }
 
-/// Answers one of the few requests that are good for something before a login.
+/// Handles one of the few requests that are allowed before authentication.
 async fn answer(
     clients: &Clients,
     session: &Arc<Session>,
@@ -124,8 +126,8 @@ async fn answer(
     let api = key.and_then(|key| ApiKey::try_from(key).ok());
     match api {
         Some(ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate) => {}
-        Some(other) => return Err(format!("it asks for {other:?} before it has logged in")),
-        None => return Err("it does not speak Kafka's protocol".to_owned()),
+        Some(other) => return Err(format!("the client sent {other:?} before authenticating")),
+        None => return Err("the client does not use the Kafka protocol".to_owned()),
     }
     let started = dispatch::start(clients, session, connection, dispatch::parse(frame)?)?;
     let reply = started.answer.await.map_err(|error| error.to_string())?;
@@ -136,8 +138,8 @@ async fn answer(
     Ok(reply)
 }
 
-/// One message. It is charged to a pool of its own, so that unauthenticated clients cannot delay
-/// the requests of others.
+/// Reads one message. It is charged to a separate pool, so that unauthenticated clients cannot
+/// delay the requests of others.
 async fn read_frame(
     read: &mut ReadHalf,
     connection: &Connection,
@@ -150,8 +152,8 @@ async fn read_frame(
     frame::read_body(read, length, pool, &connection.frame_reserve).await
 }
 
-/// Takes what a client says to prove who it is, at the beginning or to renew its login. Whoever is
-/// refused waits for a while.
+/// Processes a client's SASL message, for the initial authentication or a re-authentication. A
+/// rejection is delayed.
 pub async fn hear(
     broker: &Broker,
     session: &Session,
@@ -163,7 +165,7 @@ pub async fn hear(
     };
     let Some(mut exchange) = login.take() else {
         if login.principal().is_none() {
-            let reason = "it proves itself before it has named a mechanism";
+            let reason = "the client sent credentials before selecting a SASL mechanism";
             refuse(broker, session, ("", ""), reason).await;
         }
         return Heard::OutOfTurn;
@@ -225,23 +227,23 @@ pub async fn hear(
     };
     let (user, reason, told) = refusal;
     refuse(broker, session, (&user, mechanism.name()), &reason).await;
-    // Whoever is refused may give up for good. Another broker may have taken the password just
-    // before, and this one hears of it a moment later.
+    // A rejected client may give up for good. The password may just have been set through another
+    // broker, and reached this one during the delay.
     if exchange.is_outdated(&user, &broker.cluster.metadata.load()) {
         login.forget();
     }
     Heard::Refused(told)
 }
 
-/// The name in a valid first message of SCRAM, `n,,n=NAME,r=NONCE`. Only token ids are used, which
-/// have no characters that SCRAM escapes.
+/// The name in a valid SCRAM client-first message, `n,,n=NAME,r=NONCE`. It is used only for token
+/// IDs, which have no characters that SCRAM escapes.
 fn scram_name(first_message: &[u8]) -> String {
     let attribute = first_message.split(|byte| *byte == b',').nth(2);
     let name = attribute.and_then(|attribute| attribute.strip_prefix(b"n="));
     String::from_utf8_lossy(name.unwrap_or_default()).into_owned()
 }
 
-/// The entry of the metadata whose removal ends the connection.
+/// The metadata entry whose removal ends the connection.
 fn credential(connection: &Connection, mechanism: Mechanism, proof: &Proof) -> Option<Credential> {
     let scram_name = connection.take_scram_name();
     match proof.by_token {
@@ -250,7 +252,8 @@ fn credential(connection: &Connection, mechanism: Mechanism, proof: &Proof) -> O
     }
 }
 
-/// Notes that a client is refused, and has it wait: guessing takes time, and nobody else's.
+/// Records a failed authentication and delays the response. This slows down guessing without
+/// affecting other clients.
 pub async fn refuse(broker: &Broker, session: &Session, who: (&str, &str), reason: &str) {
     note_refusal(broker, session, who, reason);
     if let Some(login) = &session.login {
@@ -273,8 +276,8 @@ fn note_refusal(broker: &Broker, session: &Session, (user, by): (&str, &str), re
     broker.audit.login(&principal, at, by, Err(reason));
 }
 
-/// Whether a request comes after the end of its client's login, and does not renew it: the
-/// connection is over then, without an answer.
+/// Whether a request arrives after the client's SASL session has expired and is not a
+/// re-authentication. The connection is then closed without a response.
 pub fn has_ended(session: &Session, request: &[u8]) -> bool {
     let Some(login) = &session.login else {
         return false;
@@ -286,12 +289,12 @@ pub fn has_ended(session: &Session, request: &[u8]) -> bool {
     let is_renewal = renews.into_iter().any(|api| asks_for(api, request));
     if let Some(gate) = session.listener.login.as_ref().filter(|_| !is_renewal) {
         gate.expired.fetch_add(1, Ordering::Relaxed);
-        tracing::debug!(%session, "closing a connection: its login has ended");
+        tracing::debug!(%session, "closing a connection: its SASL session has expired");
     }
     !is_renewal
 }
 
-/// Whether a client says by this request who it is, so that what comes next is judged by that.
+/// Whether this request authenticates the client, so that later requests depend on its outcome.
 pub fn is_proof(session: &Session, request: &[u8]) -> bool {
     session.login.is_some() && asks_for(ApiKey::SaslAuthenticate, request)
 }

@@ -24,7 +24,7 @@ pub struct RequestMemory {
     pub logins: Pool,
     /// Requests as they arrive: `queued.max.request.bytes`.
     pub frames: Pool,
-    /// An estimate of what decoding and handling requests takes.
+    /// An estimate of the memory needed to decode and handle requests.
     pub processing: Pool,
     /// Large responses, in bytes. Nothing waits for it: a response is allocated before it is
     /// measured, so waiting would not save memory.
@@ -46,7 +46,7 @@ impl RequestMemory {
     /// Charges `bytes` of a response until the permit is dropped.
     ///
     /// # Errors
-    /// When that much is not free.
+    /// Fails if that much memory is not free.
     pub fn for_response(&self, bytes: usize) -> Result<OwnedSemaphorePermit, Exceeded> {
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
         let taken = self.responses.clone().try_acquire_many_owned(bytes);
@@ -56,7 +56,7 @@ impl RequestMemory {
         })
     }
 
-    /// Whether a request is waiting for memory, or a response was refused since the last call.
+    /// Whether a request is waiting for memory, or a response was rejected since the last call.
     pub fn take_pressure(&self) -> bool {
         self.refused_response.swap(false, Ordering::Relaxed)
             || self.frames.has_waiters()

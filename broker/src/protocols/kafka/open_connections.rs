@@ -57,8 +57,8 @@ impl OpenConnections {
         }
     }
 
-    /// Takes each new metadata image before it is published. Checking here, and not only
-    /// periodically, also catches a user that is removed and created again a moment later.
+    /// Receives each new metadata image before it is published. Checking here, and not only
+    /// periodically, also catches a user that is removed and recreated a moment later.
     pub fn follow(&self, image: &MetadataImage) {
         let mut registry = self.0.lock();
         let (old, new) = (&registry.access, &image.access);

@@ -1,6 +1,6 @@
-//! What becomes of clients beyond their quotas: they are answered at once and told how long to
-//! pause, and for so long nothing more is read of that connection. Other connections of the same
-//! client go on, so that a producer's pause does not hold up the heartbeats of its consumers.
+//! Throttles clients that exceed their quotas. The response is sent immediately with the throttle
+//! time, and the connection is not read for that long. Other connections of the same client are
+//! unaffected, so a throttled producer does not delay the heartbeats of the client's consumers.
 
 use super::api::table::Api;
 use super::wire::reply::{Answer, Head};
@@ -13,8 +13,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
-/// Charges a request to its client, and has the answer tell of the pause that follows. Its `bytes`
-/// have taken `begun_in` until there was something to wait for.
+/// Charges a request to its client's quotas and sets the throttle time in the response. `bytes` is
+/// the request's size, and `start_time` the time spent starting it.
 pub fn billed(
     mut answer: Answer,
     bill: Arc<Bill>,
@@ -35,7 +35,7 @@ pub fn billed(
                 polled
             });
             let reply = reply.await?;
-            // As in Kafka, what gets no answer is free.
+            // As in Kafka, a request without a response is free.
             if reply.is_some() {
                 bill.work(worked);
             }
@@ -50,10 +50,10 @@ pub fn billed(
     })
 }
 
-/// Until when one connection is not read.
+/// The time until which a connection is not read.
 pub struct Pause {
     opened: Instant,
-    /// Since then; 0: there was none yet.
+    /// Milliseconds after `opened`, or 0 if the connection was never throttled.
     ends_ms: AtomicU64,
 }
 
@@ -67,7 +67,8 @@ impl Default for Pause {
 }
 
 impl Pause {
-    /// Begins the pause that a request's bill asks for, unless there is a longer one.
+    /// Throttles the connection for the time that a request's usage requires, unless it is already
+    /// throttled for longer.
     pub fn extend(&self, bill: Option<&Bill>) {
         if let Some(pause_ms @ 1..) = bill.map(Bill::pause_ms) {
             let now_ms = self.opened.elapsed().as_millis() as u64;
@@ -75,7 +76,7 @@ impl Pause {
         }
     }
 
-    /// Waits for its end.
+    /// Waits until the throttle time is over.
     pub async fn over(&self) {
         let mut ends_ms = 0;
         loop {

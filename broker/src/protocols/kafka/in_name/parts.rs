@@ -1,5 +1,5 @@
-//! Answers that are too large for one message between brokers. Who has answered keeps them, and who
-//! has asked fetches one part after the other, so that other messages find room between them.
+//! Responses that are too large for one message between brokers. The responding broker keeps them
+//! and the caller fetches one part at a time, so that other messages can interleave.
 
 use super::MESSAGE_BYTES_MAX;
 use crate::protocols::kafka::wire::reply::Reply;
@@ -8,13 +8,13 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// Without its next part being fetched.
+/// How long a response is kept without its next part being fetched.
 const IDLE_MAX: Duration = Duration::from_secs(10);
-/// The one that has waited longest makes room. Records among them take no memory: they are in the
-/// files of their logs.
+/// Maximum number of kept responses. The longest idle one is evicted. Their records take no memory,
+/// because they are in the log files.
 const COUNT_MAX: usize = 16;
 
-/// Answers of which parts are still to be fetched.
+/// Responses with parts that have not been fetched yet.
 #[derive(Default)]
 pub struct Unfetched(Mutex<Kept>);
 
@@ -24,16 +24,16 @@ struct Kept {
     answers: BTreeMap<u64, (Reply, Instant)>,
 }
 
-/// Some bytes of an answer.
+/// One part of a response.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Part {
     pub bytes: Bytes,
-    /// How many follow.
+    /// Number of bytes that follow this part.
     pub left: usize,
 }
 
 impl Part {
-    /// What `reply` has behind the first `from` bytes.
+    /// The part of `reply` that starts at byte `from`.
     pub fn of(reply: &Reply, from: usize) -> Part {
         let left = reply.len().saturating_sub(from);
         let mut bytes = BytesMut::with_capacity(left.min(MESSAGE_BYTES_MAX));
@@ -58,7 +58,7 @@ impl Part {
 }
 
 impl Unfetched {
-    /// Keeps an answer, and returns the number that it can be asked for by.
+    /// Keeps a response and returns its ID.
     pub fn keep(&self, reply: Reply) -> u64 {
         let mut kept = self.0.lock();
         let kept = &mut *kept;
@@ -74,8 +74,8 @@ impl Unfetched {
         kept.last
     }
 
-    /// What an answer has behind the first `from` bytes; the last part is given once. `None` when
-    /// it is not kept any more.
+    /// The part of a response that starts at byte `from`. Fetching the last part removes the
+    /// response. Returns `None` if it is no longer kept.
     pub fn part(&self, number: u64, from: usize) -> Option<Part> {
         let mut kept = self.0.lock();
         let (reply, used) = kept.answers.get_mut(&number)?;
@@ -112,7 +112,9 @@ mod tests {
         let number = unfetched.keep(reply(&pieces));
         let mut fetched = Vec::new();
         loop {
-            let part = unfetched.part(number, fetched.len()).expect("it is kept");
+            let part = unfetched
+                .part(number, fetched.len())
+                .expect("the response is kept");
             assert!(part.bytes.len() <= MESSAGE_BYTES_MAX);
             fetched.extend_from_slice(&part.bytes);
             assert_eq!(part.left, whole.len() - fetched.len());
@@ -120,7 +122,7 @@ mod tests {
                 break;
             }
         }
-        assert!(fetched == whole, "other bytes");
+        assert!(fetched == whole, "the reassembled response differs");
         assert_eq!(unfetched.part(number, 0), None);
     }
 

@@ -1,4 +1,4 @@
-//! A budget of bytes that requests take piece by piece.
+//! A budget of bytes that requests take incrementally.
 //!
 //! Partly received requests could fill a pool and then wait for each other forever. So when the
 //! pool is exhausted, one request of each size class may overdraw it and finish. Small requests
@@ -15,10 +15,10 @@ pub const UNCHARGED_BYTES: usize = 4 << 10;
 pub const SMALL_BYTES_MAX: usize = 64 << 10;
 /// Larger requests are large. Producers send about 1 MiB at most by default.
 const MEDIUM_BYTES_MAX: usize = 2 << 20;
-/// Bytes that one permit stands for.
+/// Bytes per permit.
 const PERMIT_BYTES: usize = 1024;
 
-/// Shared by all connections.
+/// A memory pool shared by all connections.
 pub struct Pool {
     /// In permits.
     capacity: usize,
@@ -41,7 +41,7 @@ impl Default for Reserve {
     }
 }
 
-/// What one request holds of a pool, until this is dropped.
+/// One request's share of a pool, released on drop.
 #[derive(Debug, Default)]
 pub struct Lease {
     taken: Option<OwnedSemaphorePermit>,

@@ -19,7 +19,7 @@ const STALLED_BYTES_MAX: usize = 2 << 20;
 /// Responses that take less memory are not charged. A connection has one response at a time.
 const UNCHARGED_RESPONSE_BYTES: usize = 256 << 10;
 
-/// The entry of the metadata that a client has authenticated with.
+/// The metadata entry that a client has authenticated with.
 #[derive(Debug, Clone)]
 pub enum Credential {
     /// A password of this user. Changing the password does not end the connection.
@@ -31,15 +31,21 @@ pub enum Credential {
 /// Why the broker closes a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum CloseReason {
-    #[error("its user was removed")]
+    #[error("the user was removed")]
     UserRemoved,
-    #[error("its delegation token has expired or was removed")]
+    #[error("the delegation token has expired or was removed")]
     TokenEnded,
-    #[error("its client certificate has expired")]
+    #[error("the client certificate has expired")]
     CertificateExpired,
-    #[error("it has held memory for more than {HOLD_MAX:?}, and other clients need it")]
+    #[error(
+        "the client has held request memory for more than {HOLD_MAX:?}, and other clients need \
+         it"
+    )]
     HoldsMemory,
-    #[error("it sends requests without reading the responses, and other clients need the memory")]
+    #[error(
+        "the client sends requests without reading the responses, and other clients need the \
+         memory"
+    )]
     NotReading,
 }
 
@@ -59,7 +65,7 @@ struct State {
     credential: Option<Credential>,
     /// The name in the first message of the latest SCRAM exchange.
     scram_name: String,
-    /// Since when charged requests are in flight, with their bytes, oldest first.
+    /// The start time and bytes of each charged request in flight, oldest first.
     requests: VecDeque<(Instant, usize)>,
     /// The response that is being built or written.
     response: Option<(Instant, OwnedSemaphorePermit)>,
@@ -67,7 +73,7 @@ struct State {
     is_stalled: bool,
 }
 
-/// The memory of a request in flight. Requests release it in the order in which they came.
+/// The memory of a request in flight. Requests release it in arrival order.
 pub struct Held {
     _leases: [Lease; 2],
     /// `None` for an uncharged request.
@@ -119,7 +125,7 @@ impl Connection {
     /// Sets the memory that the current response takes; 0 once it is written.
     ///
     /// # Errors
-    /// When that much is not free.
+    /// Fails if that much memory is not free.
     pub fn charge_response(&self, memory: &RequestMemory, bytes: usize) -> Result<(), Exceeded> {
         match &mut self.state.lock().response {
             response if bytes <= UNCHARGED_RESPONSE_BYTES => *response = None,
@@ -175,7 +181,7 @@ impl Connection {
     /// behind one that waits, such as a JoinGroup.
     pub(super) fn check_held_memory(&self, now: Instant) {
         let state = self.state.lock();
-        // The first request is the one being answered; a slow consumer has only that one.
+        // The first request is the one being served, and a slow consumer has only that one.
         let queued = state.requests.iter().skip(1).map(|(_, bytes)| bytes);
         if state.is_stalled && queued.sum::<usize>() > STALLED_BYTES_MAX {
             self.close(CloseReason::NotReading);

@@ -1,4 +1,4 @@
-//! Errors of other rooms in Kafka's words.
+//! Converts errors of other modules to Kafka error codes.
 
 use crate::partitions::find::PartitionError;
 use crate::shares::ShareError;

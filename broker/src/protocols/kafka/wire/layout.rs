@@ -1,10 +1,10 @@
-//! Layouts of requests, for [`super::shape`]. Each API's file has its own, field by field in
-//! Kafka's order; the tests compare it with the decoder in every version.
+//! Request layouts for [`super::shape`]. Each API's file declares its own, field by field in
+//! Kafka's order. Tests compare it with the decoder in every version.
 
 use Kind::Fixed;
 pub use tidelog_proto_kafka::layout::{Field, Kind, Shape};
 
-/// A request whose bytes can be walked before they are decoded.
+/// A request whose bytes can be validated before they are decoded.
 pub trait Layout {
     const LAYOUT: Shape;
 }

@@ -1,4 +1,4 @@
-//! Requests and answers as bytes.
+//! The wire encoding of requests and responses.
 
 mod error;
 pub mod layout;

@@ -1,4 +1,4 @@
-//! Bytes of a response, ready to be written without joining them.
+//! The bytes of a response, ready for a vectored write.
 
 use crate::protocols::kafka::limits::{Exceeded, RESPONSE_BYTES_MAX};
 use bytes::{BufMut, BytesMut};
@@ -8,10 +8,10 @@ use std::future::Future;
 use std::pin::Pin;
 use tidelog_storage::log::Slice;
 
-/// The bytes of the answer, or `None` where the client expects none.
+/// Resolves to the encoded response, or to `None` if the client expects none.
 pub type Answer = Pin<Box<dyn Future<Output = anyhow::Result<Option<Reply>>> + Send>>;
 
-/// What an answer has to repeat or follow of its request.
+/// The request header fields that the response depends on.
 #[derive(Debug, Clone, Copy)]
 pub struct Head {
     pub version: i16,
@@ -22,7 +22,7 @@ impl Head {
     /// Encodes a response message.
     ///
     /// # Errors
-    /// When it is too large, or has a field that its version lacks.
+    /// Fails if the message is too large, or has a field that its version lacks.
     pub fn encode<M: Encodable + Message + HeaderVersion>(
         self,
         message: &M,
@@ -39,7 +39,7 @@ impl Head {
     }
 }
 
-/// A response as the pieces it consists of; the first begins with the length prefix.
+/// A response as a list of slices. The first starts with the length prefix.
 #[derive(Debug, Default)]
 pub struct Reply {
     pub pieces: Vec<Slice>,
@@ -50,8 +50,8 @@ impl Reply {
         self.pieces.iter().map(|piece| piece.len()).sum()
     }
 
-    /// Bytes before the first fetched record, which are all bytes of other responses. Records are
-    /// slices of the log.
+    /// The bytes before the first fetched record, or all bytes of a response without records.
+    /// Records are slices of the log.
     pub fn allocated_bytes(&self) -> usize {
         self.pieces.first().map_or(0, |first| first.len())
     }
@@ -61,13 +61,13 @@ impl Reply {
     }
 }
 
-/// The version that a message's codec is asked for: one that it does not know is only served where
-/// it adds nothing to the message.
+/// The version to pass to a message's codec. A version that the codec does not know is supported
+/// only if it adds no fields.
 pub fn codec_version<M: Message>(version: i16) -> i16 {
     version.min(M::VERSIONS.max)
 }
 
-/// A buffer with room for the length and with the response header.
+/// A buffer with a placeholder for the length, followed by the response header.
 pub fn start<M: HeaderVersion>(head: Head) -> anyhow::Result<BytesMut> {
     let mut buffer = BytesMut::with_capacity(256);
     buffer.put_i32(0);
