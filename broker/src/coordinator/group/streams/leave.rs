@@ -1,4 +1,4 @@
-//! Leaving, of the member's own will or not.
+//! Removes members that leave or are fenced.
 
 use super::group::StreamsGroup;
 use super::heartbeat::{Heartbeat, Reply};
@@ -8,7 +8,7 @@ use super::tasks::Held;
 use crate::metadata::changes::Refused;
 
 impl StreamsGroup {
-    /// Serves a heartbeat with epoch −1 or −2.
+    /// Handles a heartbeat with epoch -1 or -2.
     ///
     /// # Errors
     /// `UNKNOWN_MEMBER_ID`, `FENCED_INSTANCE_ID`.
@@ -23,7 +23,7 @@ impl StreamsGroup {
         }
         let member = self.member(id)?;
         if heartbeat.epoch == LEAVING_STATIC {
-            // Its tasks wait for it until its session runs out.
+            // The member keeps its tasks until its session expires.
             let current = CurrentAssignment {
                 epoch: LEAVING_STATIC,
                 state: MemberState::Stable,
@@ -51,7 +51,7 @@ impl StreamsGroup {
         self.shutdown_by.get_or_insert_with(|| id.to_owned());
     }
 
-    /// Removes members that are there. The next heartbeat makes a new target assignment.
+    /// Removes existing members. The next heartbeat computes a new target assignment.
     pub fn fence(&mut self, ids: &[String], changes: &mut Vec<Change>) {
         for id in ids {
             self.remove_member(id, changes);
@@ -63,7 +63,7 @@ impl StreamsGroup {
         self.change(changes, Change::Group(Some(metadata)));
         self.endpoints_epoch = self.endpoints_epoch.wrapping_add(1);
         if self.is_empty() {
-            // Nobody is left to assign anything to: whoever comes next begins as in a new group.
+            // The group is empty, so the next member starts as in a new group.
             let target = TargetEpoch {
                 epoch: self.epoch,
                 assigned_ms: 0,
@@ -75,8 +75,8 @@ impl StreamsGroup {
         }
     }
 
-    /// Removes everything of a member. The order is Kafka's: a replay that stops in between leaves
-    /// no assignment without its member.
+    /// Removes all records of a member, in Kafka's order, so that a partial replay leaves no
+    /// assignment without its member.
     pub(super) fn remove_member(&mut self, id: &str, changes: &mut Vec<Change>) {
         self.change(changes, Change::Current(id.to_owned(), None));
         self.change(changes, Change::TargetMember(id.to_owned(), None));

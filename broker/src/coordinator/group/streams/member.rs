@@ -1,24 +1,24 @@
-//! A member of a streams group, as its records have it. One member is one thread of an instance.
+//! The stored state of a streams group member. Each stream thread of an instance is one member.
 
 use super::tasks::Held;
 use std::collections::BTreeMap;
 
-/// Epoch of a member that joins anew.
+/// The epoch of a member that joins or rejoins.
 pub const JOINING: i32 = 0;
 /// Epoch in a heartbeat of a member that leaves.
 pub const LEAVING: i32 = -1;
-/// Epoch of a static member that leaves to come back.
+/// The epoch of a static member that leaves temporarily.
 pub const LEAVING_STATIC: i32 = -2;
 
-/// How far a member has come.
+/// The reconciliation state of a member.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum MemberState {
-    /// Has what its epoch's target assignment says.
+    /// The member owns the target assignment of its epoch.
     #[default]
     Stable,
-    /// Has been asked to give tasks up and still has some of them.
+    /// The member has been asked to revoke tasks and still owns some of them.
     UnrevokedTasks,
-    /// Waits for tasks that other members still have.
+    /// The member waits for tasks that other members still own.
     UnreleasedTasks,
     /// Written by a newer version.
     Unknown,
@@ -45,25 +45,25 @@ impl MemberState {
     }
 }
 
-/// Where an instance answers questions about its state.
+/// The address at which an instance serves interactive queries.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Endpoint {
     pub host: String,
     pub port: u16,
 }
 
-/// What a member says of itself.
+/// The metadata that a member reports about itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberMetadata {
     pub instance_id: Option<String>,
     pub rack_id: Option<String>,
     pub client_id: String,
     pub client_host: String,
-    /// How long it may take to give tasks up; −1 until it has said so.
+    /// How long the member may take to revoke tasks; -1 until it has reported a value.
     pub rebalance_timeout_ms: i32,
-    /// −1 until it has said so.
+    /// -1 until the member has reported a topology.
     pub topology_epoch: i32,
-    /// Members of one process share a state directory: no task can be there twice.
+    /// Members of one process share a state directory, so a process cannot have a task twice.
     pub process_id: String,
     pub endpoint: Option<Endpoint>,
     pub client_tags: BTreeMap<String, String>,
@@ -85,19 +85,20 @@ impl Default for MemberMetadata {
     }
 }
 
-/// What a member has, and at which epoch.
+/// A member's current assignment and epoch.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CurrentAssignment {
     pub epoch: i32,
-    /// A heartbeat with this one is taken too: the answer that raised it may have been lost.
+    /// Heartbeats with this epoch are also accepted, because the response that raised the epoch may
+    /// have been lost.
     pub previous_epoch: i32,
     pub state: MemberState,
     pub assigned: Held,
-    /// To be given up: not assigned to anybody else before.
+    /// Tasks pending revocation, which cannot be assigned to another member yet.
     pub revoking: Held,
 }
 
-/// A member.
+/// A member of a streams group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Member {
     pub metadata: MemberMetadata,

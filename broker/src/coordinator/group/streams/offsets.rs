@@ -1,4 +1,4 @@
-//! Who may commit offsets to a streams group, and fetch them.
+//! Validates offset commits and fetches for a streams group.
 
 use super::group::StreamsGroup;
 use super::member::Member;
@@ -11,8 +11,8 @@ use kafka_protocol::error::ResponseError;
 const FIRST_COMMIT_VERSION: i16 = 9;
 
 impl StreamsGroup {
-    /// Whether a commit is taken. An older epoch is taken too for tasks the member has had since
-    /// (KIP-1251): nobody else can have committed for them.
+    /// Validates an offset commit. An older epoch is accepted for tasks that the member has owned
+    /// since that epoch (KIP-1251), because no other member can have committed for them.
     ///
     /// # Errors
     /// `UNKNOWN_MEMBER_ID`, `STALE_MEMBER_EPOCH`, `UNSUPPORTED_VERSION`.
@@ -23,12 +23,12 @@ impl StreamsGroup {
     ) -> Result<(), Refused> {
         let epoch = request.generation;
         if epoch < 0 && self.is_empty() {
-            // An administrator, or a consumer that assigns partitions to itself.
+            // An admin client, or a consumer with manually assigned partitions.
             return Ok(());
         }
         let names_nobody = request.member_id.is_empty() && request.instance_id.is_none();
         if transactional && epoch == -1 && names_nobody {
-            // Producers need not say for which member they commit.
+            // A producer need not identify the member that it commits for.
             return Ok(());
         }
         let member = self.member(&request.member_id)?;
@@ -54,8 +54,7 @@ impl StreamsGroup {
         Err(stale(epoch, member))
     }
 
-    /// Whether the member has had the topic's partition, in an active task, since `epoch` or
-    /// before.
+    /// Whether the member has owned the partition's active task since `epoch` or earlier.
     fn had(&self, member: &Member, epoch: i32, topic: &str, partition: i32) -> bool {
         let topology = self.topology.as_ref();
         let Some(reader) = topology.and_then(|topology| topology.reader(topic)) else {
@@ -71,7 +70,7 @@ impl StreamsGroup {
         since.any(|since| *since <= epoch)
     }
 
-    /// Whether a member's fetch of committed offsets is answered.
+    /// Validates an offset fetch by a member.
     ///
     /// # Errors
     /// `UNKNOWN_MEMBER_ID`, `STALE_MEMBER_EPOCH`.

@@ -1,4 +1,4 @@
-//! A streams group as the shard sees it.
+//! The shard's interface to a streams group.
 
 use super::PROTOCOL_TYPE;
 use super::group::StreamsGroup;
@@ -45,7 +45,7 @@ impl Protocol for StreamsGroup {
     }
 
     fn ages_from(&self, offset: &Committed) -> Option<i64> {
-        // Those of topics that a member may read are kept anyway.
+        // Offsets of topics that a member may read are kept regardless.
         Some(offset.commit_ms)
     }
 

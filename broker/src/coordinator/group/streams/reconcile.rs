@@ -1,21 +1,21 @@
-//! One step of a member from the tasks it has towards those it is to have (KIP-1071).
+//! One reconciliation step of a member towards its target assignment (KIP-1071).
 //!
-//! As in consumer groups, a member first gives up what is not its any more, and gets what is free
-//! when its heartbeat shows that it has done so. Two things are different. All members of a process
-//! share a state directory, so a task is never in two of their hands, whatever the roles. And a
-//! member that has a task in another role than it is to have keeps its state: an active task
-//! becomes a standby at once, and a copy stays with the member until it gets the task itself.
+//! As in consumer groups, a member first revokes the tasks that are no longer in its target, and
+//! receives the free tasks once its heartbeat confirms this. There are two differences. All members
+//! of a process share a state directory, so two of them never own the same task, in any role. And a
+//! member keeps a task's state when the task changes role: an active task becomes a standby
+//! immediately, and a standby stays with the member until it can become active.
 
 use super::member::{CurrentAssignment, Member, MemberState};
 use super::tasks::{Assignment, Held, TaskId};
 
-/// What other members have.
+/// The other members of the group, each with whether it is in the same process.
 pub struct Others<'a> {
     members: Vec<(&'a Member, bool)>,
 }
 
 impl<'a> Others<'a> {
-    /// Of `member`, among `all`.
+    /// The members of `all` other than `member`.
     pub fn of(member: &str, all: impl Iterator<Item = (&'a String, &'a Member)> + Clone) -> Self {
         let me = all.clone().find(|(id, _)| *id == member);
         let process = me.map(|(_, me)| me.metadata.process_id.as_str());
@@ -27,13 +27,13 @@ impl<'a> Others<'a> {
         }
     }
 
-    /// Whether another member of the same process has the task, or has yet to give it up.
+    /// Whether another member of the same process owns the task or has yet to revoke it.
     fn share(&self, task: &TaskId) -> bool {
         let mut here = self.members.iter().filter(|(_, here)| *here);
         here.any(|(m, _)| m.current.assigned.has(task) || m.current.revoking.has(task))
     }
 
-    /// Whether another member runs the task, or has yet to stop it.
+    /// Whether another member runs the task as active or has yet to revoke it.
     fn run(&self, task: &TaskId) -> bool {
         self.members.iter().any(|(m, _)| {
             m.current.assigned.active.contains_key(task)
@@ -42,17 +42,17 @@ impl<'a> Others<'a> {
     }
 }
 
-/// Where a member is to go.
+/// The inputs of a reconciliation step.
 pub struct Towards<'a> {
     pub target_epoch: i32,
     pub target: &'a Assignment,
-    /// What its heartbeat says it has, if it says so.
+    /// The owned tasks, if the heartbeat reports them.
     pub owned: Option<&'a Assignment>,
     pub others: Others<'a>,
 }
 
 impl Towards<'_> {
-    /// What the member is to have next; unchanged when it can go no further for now.
+    /// Computes the member's next assignment, which is unchanged if the member cannot advance yet.
     pub fn step(&self, current: &CurrentAssignment) -> CurrentAssignment {
         match current.state {
             MemberState::Stable if current.epoch == self.target_epoch => current.clone(),
@@ -61,7 +61,7 @@ impl Towards<'_> {
         }
     }
 
-    /// Without word from the member we have to suppose that it still has everything.
+    /// If the member has not reported its tasks, assume that it still owns all of them.
     fn still_owns(&self, revoking: &Held) -> bool {
         self.owned.is_none_or(|owned| revoking.shares(owned))
     }
@@ -69,7 +69,7 @@ impl Towards<'_> {
     fn next(&self, current: &CurrentAssignment) -> CurrentAssignment {
         let (kept, revoking) = self.split(&current.assigned);
         if !revoking.is_empty() && self.still_owns(&revoking) {
-            // It stays in its epoch until it has let go.
+            // The member stays in its epoch until it has revoked the tasks.
             return CurrentAssignment {
                 epoch: current.epoch,
                 previous_epoch: current.previous_epoch,
@@ -81,8 +81,8 @@ impl Towards<'_> {
         let (assigned, waits) = self.fill(kept);
         CurrentAssignment {
             epoch: self.target_epoch,
-            // While the epoch stays, so does the one before it: however often an answer is lost,
-            // the member may come with either.
+            // The previous epoch changes only when the epoch does, so the member may use either,
+            // however many responses are lost.
             previous_epoch: if current.epoch == self.target_epoch {
                 current.previous_epoch
             } else {
@@ -98,7 +98,8 @@ impl Towards<'_> {
         }
     }
 
-    /// What stays with the member for now, perhaps in another role, and what it has to give up.
+    /// Splits the tasks into those that the member keeps for now, possibly in another role, and
+    /// those that it must revoke.
     fn split(&self, held: &Held) -> (Held, Held) {
         let (mut kept, mut revoking) = (Held::default(), Held::default());
         let target = self.target;
@@ -138,7 +139,7 @@ impl Towards<'_> {
         (kept, revoking)
     }
 
-    /// Adds what is free, and tells whether something is not.
+    /// Adds the target tasks that are free, and returns whether any are not.
     fn fill(&self, mut held: Held) -> (Held, bool) {
         let mut waits = false;
         for task in &self.target.active {

@@ -1,8 +1,8 @@
 //! The records of a streams group in `__consumer_offsets`, in Kafka's formats
 //! (`group-coordinator/src/main/resources/common/message/StreamsGroup*.json`).
 //!
-//! A key begins with the record's type, a value with its version, 0. Keys are written in the fixed
-//! form, values in the flexible one. Tags this build does not know are skipped.
+//! A key begins with the record type, and a value with its version, 0. Keys use the non-flexible
+//! encoding, values the flexible one. Unknown tags are skipped.
 
 mod assignment;
 mod member_metadata;
@@ -29,30 +29,30 @@ const VALUE_VERSION: i16 = 0;
 /// Tags of the group's value.
 const VALIDATED_EPOCH: u32 = 0;
 const SETTINGS: u32 = 1;
-/// Tag of the time at which a target assignment was made.
+/// Tag of the time at which a target assignment was computed.
 const ASSIGNED_MS: u32 = 0;
 
-/// Value of a group.
+/// The value of a group's metadata record.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct GroupMetadata {
     pub epoch: i32,
-    /// Changes with the topics that the topology needs; 0 without any.
+    /// A hash of the metadata of the topics that the topology needs; 0 if there are none.
     pub metadata_hash: i64,
-    /// The topology for which all topics were there; `None` while some are missing.
+    /// The epoch of the topology for which all topics existed; `None` while some are missing.
     pub validated_topology: Option<i32>,
-    /// Settings that the last assignment was made with.
+    /// The settings that the last assignment was computed with.
     pub settings: BTreeMap<String, String>,
 }
 
-/// Which target assignment is the present one.
+/// The epoch of the current target assignment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TargetEpoch {
     pub epoch: i32,
-    /// Milliseconds since 1970; 0 when nothing was assigned.
+    /// Milliseconds since the Unix epoch; 0 if nothing was assigned.
     pub assigned_ms: i64,
 }
 
-/// What a record says of its group; `None` is a tombstone.
+/// The change that one record makes to its group. `None` is a tombstone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
     Group(Option<GroupMetadata>),
@@ -82,7 +82,7 @@ impl Change {
         }
     }
 
-    /// As it is written for `group`.
+    /// Encodes the change as a record of `group`.
     pub fn encode(&self, group: &str) -> NewRecord {
         let (kind, member) = match self {
             Change::Group(_) => (METADATA, None),
@@ -132,7 +132,7 @@ impl Change {
     }
 }
 
-/// One tagged field; how many there are comes before the first.
+/// Writes one tagged field. The caller writes the number of fields first.
 fn tag(w: &mut Writer, tag: u32, write: impl FnOnce(&mut Writer)) {
     let mut field = Writer::default();
     write(&mut field);
@@ -180,7 +180,7 @@ fn read_group_metadata(r: &mut Reader<'_>) -> Result<GroupMetadata, Malformed> {
     r.tagged(|tag, r| {
         match tag {
             VALIDATED_EPOCH => v.validated_topology = Some(r.i32()?).filter(|epoch| *epoch >= 0),
-            // Null is a count of 0, and no settings have one of 1.
+            // Both a null array (count 0) and an empty one (count 1) take a single byte.
             SETTINGS if r.remaining() > 1 => v.settings = read_pairs(r)?,
             _ => {}
         }
@@ -201,10 +201,10 @@ fn read_target(r: &mut Reader<'_>) -> Result<TargetEpoch, Malformed> {
     Ok(TargetEpoch { epoch, assigned_ms })
 }
 
-/// Reads a record; `Ok(None)` when its key is of another kind.
+/// Decodes a record. Returns `Ok(None)` if its key is of another type.
 ///
 /// # Errors
-/// When it is of a streams group and cannot be read.
+/// Fails if a streams group record is malformed.
 pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<GroupRecord>, Malformed> {
     let mut reader = Reader::new(key);
     let kind = reader.i16()?;
@@ -220,7 +220,7 @@ pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<GroupRecord>, M
         Some(bytes) => {
             let mut reader = Reader::new(bytes);
             if reader.i16()? != VALUE_VERSION {
-                return Err(Malformed("a value of an unknown version"));
+                return Err(Malformed("unknown value version"));
             }
             Some(reader)
         }

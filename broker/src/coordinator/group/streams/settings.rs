@@ -3,18 +3,18 @@
 use crate::config::table::{FixedValues, GroupValues};
 use std::collections::BTreeMap;
 
-/// What holds for one group: the broker's settings and the group's own.
+/// The effective settings of one group: the broker's, with the group's overrides.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StreamsGroupSettings {
-    /// A member silent for this long is removed.
+    /// A member is removed if it sends no heartbeat for this long.
     pub session_timeout_ms: i32,
-    /// Members are told to send heartbeats this often.
+    /// The heartbeat interval that is sent to members.
     pub heartbeat_interval_ms: i32,
-    /// Time from one target assignment to the next one, at least.
+    /// The minimum time between two target assignments.
     pub assignment_interval_ms: i32,
     /// How long the first assignment of an empty group waits for more members.
     pub initial_rebalance_delay_ms: i32,
-    /// Copies of each task's state beside the active one.
+    /// The number of copies of each task's state in addition to the active one.
     pub standby_replicas: usize,
     pub max_size: usize,
 }
@@ -44,7 +44,7 @@ impl StreamsGroupSettings {
         }
     }
 
-    /// Those that an assignment depends on, by the names under which Kafka keeps them with the
+    /// The settings that an assignment depends on, under the names that Kafka stores with the
     /// group.
     pub fn of_assignments(&self) -> BTreeMap<String, String> {
         let standby = self.standby_replicas.to_string();

@@ -1,5 +1,5 @@
-//! Streams groups in the shard: which group a request is for, and what is written. The rules are in
-//! the files beside this one.
+//! Streams groups in the shard: request routing and writing records. The group logic is in the
+//! sibling modules.
 
 #[cfg(test)]
 mod tests;
@@ -33,7 +33,7 @@ impl GroupShard {
         }
     }
 
-    /// StreamsGroupHeartbeat.
+    /// Handles StreamsGroupHeartbeat.
     pub(in super::super) fn streams_heartbeat(
         &mut self,
         turn: &Turn,
@@ -53,7 +53,7 @@ impl GroupShard {
             Some(group) => group.heartbeat(cx, heartbeat, &mut changes)?,
             None => {
                 let present = self.groups.get(id);
-                // Whoever joins a group without members decides about its protocol.
+                // The first member to join an empty group determines its protocol.
                 if !heartbeat.is_joining() || present.is_some_and(|group| !group.gives_way()) {
                     return Err(not_streams(id, present.is_some()));
                 }
@@ -70,7 +70,7 @@ impl GroupShard {
         Ok(reply)
     }
 
-    /// Removes the members whose time is up.
+    /// Removes the members whose deadlines have passed.
     pub(in super::super) fn expire_streams(
         &mut self,
         turn: &Turn,
@@ -93,7 +93,7 @@ impl GroupShard {
         self.watch(id);
     }
 
-    /// Begins the timers after loading.
+    /// Starts the timers after loading.
     pub(in super::super) fn start_streams(&mut self, turn: &Turn, id: &str) {
         let settings = self.streams_settings(turn, id);
         if let Some(group) = self.streams(id) {
@@ -102,7 +102,7 @@ impl GroupShard {
         }
     }
 
-    /// Takes over a record while loading; whether it is one of a streams group.
+    /// Applies a record while loading, and returns whether it is a streams group record.
     pub(in super::super) fn replay_streams(
         &mut self,
         record: &Record<'_>,
@@ -116,7 +116,7 @@ impl GroupShard {
             return Ok(true);
         }
         if !is_known {
-            // Tombstones of a group that has gone, or has changed its protocol since.
+            // A tombstone of a group that was deleted or has since changed its protocol.
             if change.is_tombstone() {
                 return Ok(true);
             }
@@ -129,7 +129,7 @@ impl GroupShard {
         Ok(true)
     }
 
-    /// A streams group as it is now, for StreamsGroupDescribe.
+    /// Describes a streams group for StreamsGroupDescribe.
     ///
     /// # Errors
     /// `GROUP_ID_NOT_FOUND`.

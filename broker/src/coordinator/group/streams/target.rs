@@ -1,4 +1,4 @@
-//! Making the target assignment.
+//! Computes the target assignment.
 
 use super::assignor::{self, MemberSpec};
 use super::group::StreamsGroup;
@@ -8,7 +8,7 @@ use super::tasks::Tasks;
 use std::collections::BTreeMap;
 
 impl StreamsGroup {
-    /// Brings the target assignment to the group's epoch, unless it has to wait: why.
+    /// Computes the target assignment for the group epoch, or returns the reason why it is delayed.
     pub(super) fn update_target(
         &mut self,
         cx: Context<'_>,
@@ -18,22 +18,24 @@ impl StreamsGroup {
             return None;
         }
         if self.configured.is_none() {
-            return Some("The coordinator has just taken over, and looks for the topics.");
+            return Some(
+                "Assignment is delayed until the new coordinator has loaded the topic metadata.",
+            );
         }
         let clock_ms = cx.turn.clock_ms;
         if self.delayed_until_ms.is_some_and(|until| clock_ms < until) {
-            return Some("The first assignment waits for more members to join.");
+            return Some("The initial assignment is delayed to let more members join.");
         }
         self.delayed_until_ms = None;
         let interval = i64::from(cx.settings.assignment_interval_ms);
         if self.assigned_ms.is_some_and(|at| clock_ms - at < interval) {
-            return Some("Tasks were assigned a moment ago; the next assignment waits.");
+            return Some("Assignment is delayed until the assignment interval has elapsed.");
         }
         self.make_target(cx, changes);
         None
     }
 
-    /// Only what has changed is written.
+    /// Only the changes are written.
     fn make_target(&mut self, cx: Context<'_>, changes: &mut Vec<Change>) {
         let configured = self.configured.as_ref();
         let ready = configured.filter(|configured| configured.problem.is_none());
@@ -53,8 +55,8 @@ impl StreamsGroup {
         self.assigned_ms = Some(cx.turn.clock_ms);
     }
 
-    /// Members with the tasks they have; those that nobody has just now count as theirs who were to
-    /// get them.
+    /// The members with their current tasks. A task without an owner counts for the member that it
+    /// was about to move to.
     fn specs(&self) -> BTreeMap<&str, MemberSpec<'_>> {
         let members = self.members.values();
         let held = members.flat_map(|member| member.current.assigned.active.keys());

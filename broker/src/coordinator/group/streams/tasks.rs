@@ -1,4 +1,4 @@
-//! Tasks, and the roles in which members have them.
+//! Tasks, and the roles in which members own them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ pub struct TaskId {
 
 pub type Tasks = BTreeSet<TaskId>;
 
-/// Partitions by subtopology, as Kafka's messages and records have tasks.
+/// Partitions by subtopology, which is how Kafka's messages and records represent tasks.
 pub type BySubtopology = BTreeMap<String, Vec<i32>>;
 
 pub fn by_subtopology<'a>(tasks: impl IntoIterator<Item = &'a TaskId>) -> BySubtopology {
@@ -38,14 +38,14 @@ pub fn of_subtopology(
     })
 }
 
-/// Tasks by role: those a member is to have, or says that it has.
+/// Tasks by role: a member's target, or the tasks that it reports as owned.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Assignment {
     pub active: Tasks,
     /// Copies of the state of tasks that are active elsewhere.
     pub standby: Tasks,
-    /// As standby, for a task that is to become active here. This coordinator moves tasks without
-    /// them, as Kafka 4.4 does.
+    /// Like a standby, for a task that is to become active on this member. Like Kafka 4.4, this
+    /// coordinator moves tasks without warm-up tasks.
     pub warmup: Tasks,
 }
 
@@ -55,10 +55,10 @@ impl Assignment {
     }
 }
 
-/// Tasks that a member has.
+/// The tasks that a member owns.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Held {
-    /// Each with the epoch at which the member got it (KIP-1251).
+    /// Each with the epoch at which it was assigned to the member (KIP-1251).
     pub active: BTreeMap<TaskId, i32>,
     pub standby: Tasks,
     pub warmup: Tasks,
@@ -69,19 +69,19 @@ impl Held {
         self.active.is_empty() && self.standby.is_empty() && self.warmup.is_empty()
     }
 
-    /// Whether the task is there in any role.
+    /// Whether the task is included in any role.
     pub fn has(&self, task: &TaskId) -> bool {
         self.active.contains_key(task) || self.standby.contains(task) || self.warmup.contains(task)
     }
 
-    /// Whether all of `owned` is there, in the same roles.
+    /// Whether all tasks of `owned` are included, in the same roles.
     pub fn covers(&self, owned: &Assignment) -> bool {
         owned.active.iter().all(|t| self.active.contains_key(t))
             && owned.standby.is_subset(&self.standby)
             && owned.warmup.is_subset(&self.warmup)
     }
 
-    /// Whether any of `owned` is there, in the same role.
+    /// Whether any task of `owned` is included, in the same role.
     pub fn shares(&self, owned: &Assignment) -> bool {
         owned.active.iter().any(|t| self.active.contains_key(t))
             || !owned.standby.is_disjoint(&self.standby)

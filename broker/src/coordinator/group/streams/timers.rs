@@ -1,28 +1,31 @@
-//! Deadlines of members, by the monotonic clock. They are not durable: a new coordinator begins
-//! them anew, as members cannot have reached it before.
+//! Member deadlines, on the monotonic clock. They are not durable: a new coordinator restarts them,
+//! because members could not reach it earlier.
 
 use super::group::StreamsGroup;
 use super::member::{Member, MemberState};
 use super::settings::StreamsGroupSettings;
 
-/// How long news of topics may take to reach a coordinator that has just taken over.
+/// How long topic metadata may take to reach a new coordinator.
 const CATCH_UP_MS: i64 = 10_000;
 
-/// Of one member, in milliseconds of the clock that never goes back.
+/// The deadlines of one member, in milliseconds on the monotonic clock.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Timers {
-    /// Its next heartbeat is due.
+    /// The deadline for the next heartbeat.
     pub session: Option<i64>,
-    /// It has to have given up its tasks.
+    /// The deadline for revoking tasks.
     pub rebalance: Option<i64>,
 }
 
 impl Timers {
-    /// The first of them and what it means.
+    /// The earliest deadline, and the reason for removal if it passes.
     fn first(&self) -> Option<(i64, &'static str)> {
         [
-            (self.session, "its session expired"),
-            (self.rebalance, "it did not give up its tasks in time"),
+            (self.session, "session timeout expired"),
+            (
+                self.rebalance,
+                "did not revoke its tasks within the rebalance timeout",
+            ),
         ]
         .into_iter()
         .filter_map(|(deadline, why)| Some((deadline?, why)))
@@ -31,13 +34,13 @@ impl Timers {
 }
 
 impl StreamsGroup {
-    /// When the first timer runs out.
+    /// The earliest deadline of any member.
     pub fn next_deadline(&self) -> Option<i64> {
         let first = self.timers.values().filter_map(Timers::first);
         first.map(|(deadline, _)| deadline).min()
     }
 
-    /// Members whose time is up at `clock_ms`, and why.
+    /// The members whose deadlines have passed at `clock_ms`, with the reasons.
     pub fn expired(&self, clock_ms: i64) -> Vec<(String, &'static str)> {
         self.timers
             .iter()
@@ -47,9 +50,9 @@ impl StreamsGroup {
             .collect()
     }
 
-    /// Begins what is not durable, after a replay.
+    /// Initializes the non-durable state after a replay.
     pub fn start(&mut self, clock_ms: i64, leader_epoch: i32, settings: &StreamsGroupSettings) {
-        // Members compare it with what an earlier coordinator has told them.
+        // Members compare this with the epoch that they got from an earlier coordinator.
         self.endpoints_epoch = leader_epoch.wrapping_shl(16);
         self.trusts_from_ms = Some(clock_ms + CATCH_UP_MS);
         for (id, member) in &self.members {
@@ -69,7 +72,7 @@ impl StreamsGroup {
         self.timers.entry(id.to_owned()).or_default().session = Some(deadline);
     }
 
-    /// After what the member has to give up has changed.
+    /// Restarts the rebalance timer after the member's tasks pending revocation have changed.
     pub(super) fn renew_rebalance(&mut self, id: &str, clock_ms: i64) {
         if let Some(member) = self.members.get(id) {
             let deadline = rebalance_deadline(member, clock_ms);

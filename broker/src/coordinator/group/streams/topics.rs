@@ -1,4 +1,4 @@
-//! Which internal topics a topology needs, of which size, and how many tasks follow from that.
+//! Derives a topology's internal topics, their partition counts, and the resulting number of tasks.
 
 use super::heartbeat::invalid_topology;
 use super::topology::{InternalTopic, Subtopology, Topology};
@@ -6,16 +6,16 @@ use crate::metadata::MetadataImage;
 use crate::metadata::changes::Refused;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A topology beside the topics that there are.
+/// A topology resolved against the existing topics.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Configured {
-    /// By subtopology; none while sources are missing or do not fit together.
+    /// By subtopology id; empty while source topics are missing or not co-partitioned.
     pub parts: BTreeMap<String, Part>,
-    /// Sizes of the internal topics.
+    /// The partition counts of the internal topics.
     pub partitions: BTreeMap<String, i32>,
-    /// Internal topics to be made.
+    /// The internal topics that must be created.
     pub missing: Vec<InternalTopic>,
-    /// Why there cannot be tasks yet.
+    /// Why tasks cannot be assigned yet.
     pub problem: Option<Problem>,
 }
 
@@ -26,7 +26,7 @@ pub struct Part {
     pub is_stateful: bool,
 }
 
-/// What is wrong with the topics, for people.
+/// A problem with the topics, with a message for the user.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Problem {
     MissingSources(String),
@@ -34,7 +34,7 @@ pub enum Problem {
     MissingInternal(String),
 }
 
-/// How many names a text has at most.
+/// The maximum number of names in a message.
 const NAMED_MAX: usize = 3;
 
 fn some_of<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
@@ -47,13 +47,13 @@ fn some_of<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     }
 }
 
-/// Sizes of topics, with what has been decided so far.
+/// The partition counts of topics, including those derived so far.
 struct Sizes<'a> {
     image: &'a MetadataImage,
     decided: BTreeMap<&'a str, i32>,
 }
 
-/// Why there are no tasks.
+/// Why the topology could not be configured.
 enum Stop {
     Topics(Problem),
     Topology(Refused),
@@ -65,10 +65,10 @@ impl From<Refused> for Stop {
     }
 }
 
-/// Decides about the internal topics of a topology that [`Topology::check`] has let through.
+/// Derives the internal topics of a topology that has passed [`Topology::check`].
 ///
 /// # Errors
-/// `STREAMS_INVALID_TOPOLOGY` when no topics can make it right.
+/// `STREAMS_INVALID_TOPOLOGY` if the topology is invalid regardless of the topics.
 pub fn configure(topology: &Topology, image: &MetadataImage) -> Result<Configured, Refused> {
     match Sizes::decide(topology, image) {
         Ok(sizes) => Ok(sizes.configured(topology)),
@@ -117,14 +117,14 @@ impl<'a> Sizes<'a> {
         decided.or_else(|| Some(self.image.topic(topic)?.partitions.len() as i32))
     }
 
-    /// As many as the source with the most partitions has.
+    /// The number of tasks: the largest partition count among the sources.
     fn tasks(&self, part: &Subtopology) -> i32 {
         let sizes = part.reads().filter_map(|topic| self.of(topic));
         sizes.max().unwrap_or(0)
     }
 
-    /// A repartition topic is as large as the largest source of whoever writes to it, unless the
-    /// application has said how large.
+    /// Unless the application sets its size, a repartition topic has as many partitions as the
+    /// largest source of the subtopology that writes it.
     fn decide_repartition(&mut self, topology: &'a Topology) -> Result<(), Refused> {
         let parts = || topology.subtopologies.values();
         let internal = || parts().flat_map(|part| &part.repartition_sources);
@@ -135,7 +135,8 @@ impl<'a> Sizes<'a> {
         let is_known = |sizes: &Sizes<'_>, topic: &str| {
             sizes.decided.contains_key(topic) || !open.contains(topic)
         };
-        // In a loop of subtopologies not all sources can be known before: some have to do then.
+        // In a cycle of subtopologies, not all sources can be known first, so the known ones must
+        // suffice.
         let mut some_do = false;
         loop {
             let (mut left, mut progress) = (false, false);
@@ -161,7 +162,7 @@ impl<'a> Sizes<'a> {
                     .extend(sinks.into_iter().map(|sink| (sink, size)));
                 progress = true;
                 if some_do {
-                    // With that size others may be known.
+                    // This size may determine others.
                     left = true;
                     break;
                 }
@@ -172,8 +173,8 @@ impl<'a> Sizes<'a> {
                 (true, false) if !some_do => some_do = true,
                 (true, false) => {
                     return Err(invalid_topology(
-                        "The partitions of its repartition topics cannot be counted: its \
-                         subtopologies read only what they write.",
+                        "Cannot determine the partition counts of the repartition topics: the \
+                         subtopologies read only topics that they write.",
                     ));
                 }
             }
@@ -181,19 +182,19 @@ impl<'a> Sizes<'a> {
         match open.into_iter().find(|t| !self.decided.contains_key(t)) {
             None => Ok(()),
             Some(topic) => Err(invalid_topology(format!(
-                "Repartition topic {topic} is read, and no subtopology writes to it."
+                "Repartition topic {topic} is read, but no subtopology writes to it."
             ))),
         }
     }
 
-    /// Gives the repartition topics among topics that go together one size.
+    /// Gives all repartition topics in a copartition group the same partition count.
     fn align(&mut self, part: &'a Subtopology, together: &BTreeSet<&'a str>) -> Result<(), Stop> {
         let is_in = |topic: &&'a InternalTopic| together.contains(topic.name.as_str());
         let internal = part.repartition_sources.iter().filter(is_in);
         let internal: Vec<&InternalTopic> = internal.collect();
         let external = part.sources.iter().map(String::as_str);
         let external = external.filter(|topic| together.contains(topic));
-        // Sizes that are given: those of the sources, and those the application has set.
+        // The fixed counts: those of the source topics, and those that the application has set.
         let fixed = internal.iter().filter(|topic| topic.partitions > 0);
         let given = external.chain(fixed.map(|topic| topic.name.as_str()));
         let given: BTreeMap<&str, i32> = given.filter_map(|t| Some((t, self.of(t)?))).collect();
@@ -217,13 +218,14 @@ impl<'a> Sizes<'a> {
         Ok(())
     }
 
-    /// Topics that are there already must have the size that they would be given.
+    /// Checks that existing internal topics have the derived partition counts.
     fn compare(&self) -> Result<(), Stop> {
         for (topic, wanted) in &self.decided {
             let present = self.image.topic(topic).map(|t| t.partitions.len() as i32);
             if let Some(present) = present.filter(|present| present != wanted) {
                 return Err(Stop::Topics(Problem::IncorrectlyPartitioned(format!(
-                    "Internal topic {topic} has {present} partitions, and the topology needs {wanted}."
+                    "Internal topic {topic} has {present} partitions, but the topology needs \
+                     {wanted}."
                 ))));
             }
         }

@@ -1,24 +1,24 @@
-//! What an application reads, writes and keeps, as its members describe it.
+//! The topics that an application reads, writes and stores state in, as its members report them.
 
 use super::heartbeat::invalid_topology;
 use crate::metadata::changes::Refused;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A topology; its parts by id.
+/// A topology, with its subtopologies by id.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Topology {
     pub epoch: i32,
     pub subtopologies: BTreeMap<String, Subtopology>,
 }
 
-/// A part of a topology that shares no state with the others: topics connect them.
+/// A part of a topology that shares no state with the others and is connected to them by topics.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Subtopology {
-    /// Topics of others.
+    /// External source topics.
     pub sources: Vec<String>,
-    /// Patterns of such topics: nobody sends any yet.
+    /// Patterns of source topics; no client sends these yet.
     pub source_regexes: Vec<String>,
-    /// Topics that keep the state of its stores.
+    /// The changelog topics of its state stores.
     pub changelogs: Vec<InternalTopic>,
     /// Repartition topics that it writes to.
     pub repartition_sinks: Vec<String>,
@@ -27,19 +27,18 @@ pub struct Subtopology {
     pub copartitioned: Vec<Copartitioned>,
 }
 
-/// A topic that the application needs for itself.
+/// A topic that the application uses internally.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct InternalTopic {
     pub name: String,
-    /// 0: as many as its data need.
+    /// 0 means that the count is derived from the topology.
     pub partitions: i32,
-    /// 0: the broker's default.
+    /// 0 means the broker's default.
     pub replication_factor: i16,
     pub configs: BTreeMap<String, String>,
 }
 
-/// Topics whose partitions with the same number go together; places in the lists of the
-/// subtopology.
+/// A group of co-partitioned topics, as indexes into the subtopology's lists.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Copartitioned {
     pub sources: Vec<i16>,
@@ -52,13 +51,13 @@ fn at<T>(list: &[T], index: i16) -> Option<&T> {
 }
 
 impl Subtopology {
-    /// Every topic it reads.
+    /// Every topic that the subtopology reads.
     pub fn reads(&self) -> impl Iterator<Item = &str> {
         let internal = self.repartition_sources.iter().map(|t| t.name.as_str());
         self.sources.iter().map(String::as_str).chain(internal)
     }
 
-    /// Names of topics that go together; places outside of the lists name nothing.
+    /// The topic names of a copartition group. Indexes that are out of range are ignored.
     pub fn copartitioned<'a>(&'a self, group: &'a Copartitioned) -> BTreeSet<&'a str> {
         let sources = group.sources.iter().filter_map(|i| at(&self.sources, *i));
         let internal = group.repartition_sources.iter();
@@ -74,7 +73,7 @@ impl Subtopology {
 }
 
 impl Topology {
-    /// Checks what no topics can make right.
+    /// Checks for errors that do not depend on which topics exist.
     ///
     /// # Errors
     /// `STREAMS_INVALID_TOPOLOGY`, `INVALID_REQUEST`.
@@ -113,7 +112,7 @@ impl Topology {
         Ok(())
     }
 
-    /// Topics that have to be there before there are tasks.
+    /// The topics that must exist before tasks can be assigned.
     pub fn needs(&self) -> BTreeSet<&String> {
         let parts = self.subtopologies.values();
         let each = parts.flat_map(|part| {
@@ -123,7 +122,7 @@ impl Topology {
         each.collect()
     }
 
-    /// Every topic that is named.
+    /// Every topic that the topology names.
     pub fn names(&self) -> BTreeSet<&String> {
         let sinks = self
             .subtopologies

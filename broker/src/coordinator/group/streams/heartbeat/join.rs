@@ -1,4 +1,4 @@
-//! Who may speak for a member.
+//! Admits members and validates their identity.
 
 use super::{Heartbeat, fenced};
 use crate::coordinator::group::streams::group::StreamsGroup;
@@ -10,7 +10,8 @@ use crate::metadata::changes::Refused;
 use kafka_protocol::error::ResponseError;
 
 impl StreamsGroup {
-    /// Whether a heartbeat is taken; and the static member, if any, whose place its sender takes.
+    /// Validates the heartbeat's member. Returns the static member that the sender replaces, if
+    /// any.
     pub(super) fn admit(
         &self,
         heartbeat: &Heartbeat,
@@ -64,8 +65,8 @@ impl StreamsGroup {
     }
 
     /// # Errors
-    /// `UNKNOWN_MEMBER_ID` when there is no such instance, `FENCED_INSTANCE_ID` when another member
-    /// has taken its place.
+    /// `UNKNOWN_MEMBER_ID` if the instance id is unknown, `FENCED_INSTANCE_ID` if another member
+    /// owns it.
     pub(in super::super) fn check_instance(&self, instance: &str, id: &str) -> Result<(), Refused> {
         match self.static_members.get(instance) {
             Some(owner) if owner == id => Ok(()),
@@ -82,7 +83,7 @@ impl StreamsGroup {
         }
     }
 
-    /// Puts `id` in the place of the static member `former`, with its tasks.
+    /// Replaces the static member `former` with `id`, which inherits its tasks.
     pub(super) fn replace_static(&mut self, former: &str, id: &str, changes: &mut Vec<Change>) {
         let Some(Member { metadata, current }) = self.members.get(former).cloned() else {
             return;
@@ -101,8 +102,8 @@ impl StreamsGroup {
     }
 }
 
-/// Takes the member's epoch, and the one before it (whose answer may have been lost) when the
-/// member has nothing that is not assigned to it.
+/// Accepts the member's current epoch. Also accepts the previous epoch, since a response may have
+/// been lost, if the member owns only tasks that are assigned to it.
 fn check_epoch(member: &Member, heartbeat: &Heartbeat) -> Result<(), Refused> {
     let (current, epoch) = (&member.current, heartbeat.epoch);
     let owned = heartbeat.owned.as_ref();

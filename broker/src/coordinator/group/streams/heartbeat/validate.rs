@@ -1,10 +1,10 @@
-//! What a heartbeat must say, whatever the group.
+//! Heartbeat validation that does not depend on the group's state.
 
 use super::{Heartbeat, invalid};
 use crate::coordinator::group::streams::member::{JOINING, LEAVING_STATIC};
 use crate::metadata::changes::Refused;
 
-/// Checks a heartbeat by itself.
+/// Validates the fields of a heartbeat.
 ///
 /// # Errors
 /// `INVALID_REQUEST`, `STREAMS_INVALID_TOPOLOGY`.

@@ -95,7 +95,7 @@ fn encode_active(w: &mut Writer, tasks: &BTreeMap<TaskId, i32>) {
     );
 }
 
-/// Without epochs, as Kafka before 4.3 wrote it, the member's epoch stands for all.
+/// Kafka before 4.3 wrote no assignment epochs; the member epoch is then used for all tasks.
 fn decode_active(
     r: &mut Reader<'_>,
     member_epoch: i32,

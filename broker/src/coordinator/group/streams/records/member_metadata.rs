@@ -12,7 +12,7 @@ pub fn encode(w: &mut Writer, v: &MemberMetadata) {
         .i32(v.rebalance_timeout_ms)
         .i32(v.topology_epoch)
         .string(true, &v.process_id);
-    // A struct that may be null says first whether it is.
+    // A nullable struct begins with a presence marker.
     match &v.endpoint {
         None => w.i8(-1),
         Some(endpoint) => w

@@ -134,7 +134,7 @@ fn tasks(subtopology: &str, partitions: &[i32]) -> Tasks {
     of_subtopology(subtopology, partitions.iter().copied()).collect()
 }
 
-/// The bytes are those of Kafka 4.4's own classes.
+/// The expected bytes are those that the classes of Kafka 4.4 write.
 #[test]
 fn bytes_are_kafkas() {
     let pair = || BTreeMap::from([("k".to_owned(), "v".to_owned())]);
@@ -167,7 +167,7 @@ fn bytes_are_kafkas() {
     same(change, "001500016700016d", "0000020230020000000100010100");
 }
 
-/// As above.
+/// The expected bytes are those that the classes of Kafka 4.4 write.
 #[test]
 fn bytes_of_members_are_kafkas() {
     let member = MemberMetadata {
@@ -204,7 +204,7 @@ fn bytes_of_members_are_kafkas() {
     same(change, "001600016700016d", value);
 }
 
-/// As above.
+/// The expected bytes are those that the classes of Kafka 4.4 write.
 #[test]
 fn bytes_of_topologies_are_kafkas() {
     let topic = InternalTopic {

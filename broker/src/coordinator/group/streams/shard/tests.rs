@@ -1,4 +1,4 @@
-//! Streams groups beside groups of other protocols.
+//! Streams groups in a shard with groups of other protocols.
 
 use crate::coordinator::group::consumer::heartbeat::Heartbeat as ConsumerHeartbeat;
 use crate::coordinator::group::consumer::shard::tests::World;
@@ -14,7 +14,7 @@ use kafka_protocol::messages::GroupId;
 use kafka_protocol::messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 use kafka_protocol::protocol::StrBytes;
 
-/// Of an application that reads the topic of [`World`].
+/// The heartbeat of an application that reads the topic of [`World`].
 fn heartbeat(epoch: i32) -> Heartbeat {
     let part = Subtopology {
         sources: vec!["t".to_owned()],
@@ -91,7 +91,7 @@ fn a_group_without_members_becomes_one_of_streams_and_keeps_its_offsets() {
     );
     world.check_replay();
 
-    // It is deleted when its member is gone, with its offsets.
+    // Once its member has expired, the group can be deleted with its offsets.
     let delete = || Request::DeleteGroups(vec!["g".to_owned()]);
     let refused = Answer::Left(vec![Err(ResponseError::NonEmptyGroup)]);
     assert_eq!(world.ask(delete()), refused);
@@ -116,7 +116,7 @@ fn other_protocols_are_refused_while_there_are_members() {
         ..JoinRequest::default()
     };
     let Answer::Join(joined) = world.ask(Request::Join(join)) else {
-        panic!("no answer");
+        panic!("no response");
     };
     let expected = ResponseError::InconsistentGroupProtocol.code();
     assert_eq!(joined.error_code, expected);
@@ -137,7 +137,7 @@ fn other_protocols_are_refused_while_there_are_members() {
     let Answer::ConsumerHeartbeat(refused) =
         world.ask(Request::ConsumerHeartbeat(Box::new(consumer)))
     else {
-        panic!("no answer");
+        panic!("no response");
     };
     assert_eq!(refused.error_code, ResponseError::GroupIdNotFound.code());
     assert_eq!(listed(&mut world), [("streams", "Assigning")]);

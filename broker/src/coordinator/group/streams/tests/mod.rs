@@ -1,4 +1,4 @@
-//! A group and the threads of its application, without I/O.
+//! A test harness for a group and the threads of its application, without I/O.
 
 mod random;
 mod steps;
@@ -19,7 +19,7 @@ use std::sync::Arc;
 use tidelog_replication::GroupId;
 use uuid::Uuid;
 
-/// One group, its clock, the topics there are and all it has written.
+/// One group with its clock, the cluster's topics and all records written so far.
 pub(super) struct World {
     pub group: StreamsGroup,
     pub settings: StreamsGroupSettings,
@@ -60,7 +60,8 @@ fn internal(name: &str) -> InternalTopic {
     }
 }
 
-/// Counts words: one part reads `in` and writes `words`, the other counts them in a store.
+/// A word count topology: one subtopology reads `in` and writes `words`, and the other counts the
+/// words in a store.
 pub(super) fn word_count() -> Topology {
     let split = Subtopology {
         sources: vec!["in".to_owned()],
@@ -79,7 +80,7 @@ pub(super) fn word_count() -> Topology {
 }
 
 impl World {
-    /// With a source of this size, and assignments without delay.
+    /// Creates a source topic of this size, and disables assignment delays.
     pub fn new(partitions: usize) -> World {
         World {
             group: StreamsGroup::default(),
@@ -99,7 +100,7 @@ impl World {
         }
     }
 
-    /// Makes a topic of this size, or removes it.
+    /// Recreates a topic with this size; 0 partitions deletes it.
     pub fn set_topic(&mut self, name: &str, partitions: usize) {
         self.turn.image = Arc::new(with_topic(&self.turn.image, name, partitions));
     }
@@ -124,14 +125,14 @@ impl World {
         reply
     }
 
-    /// Makes the topics that a reply names.
+    /// Creates the missing topics that a reply lists.
     pub fn make(&mut self, missing: &[InternalTopic]) {
         for topic in missing {
             self.set_topic(&topic.name, topic.partitions as usize);
         }
     }
 
-    /// Lets time pass and removes whose time is up.
+    /// Advances the clock and removes expired members.
     pub fn pass(&mut self, ms: i64) {
         self.turn.clock_ms += ms;
         let expired = self.group.expired(self.turn.clock_ms);
@@ -141,7 +142,7 @@ impl World {
         }
     }
 
-    /// What a coordinator that reads the partition has.
+    /// The state of a coordinator that replays the partition.
     pub fn replayed(&self) -> StreamsGroup {
         let mut group = StreamsGroup::default();
         for change in &self.written {
@@ -155,7 +156,8 @@ impl World {
         group
     }
 
-    /// As [`World::replayed`], of a compacted partition: the last record of each key.
+    /// Like [`World::replayed`], for a compacted partition that has only the last record of each
+    /// key.
     pub fn compacted(&self) -> StreamsGroup {
         let mut group = StreamsGroup::default();
         let records: Vec<_> = self.written.iter().map(|c| (c.encode("g"), c)).collect();
@@ -171,7 +173,7 @@ impl World {
     }
 }
 
-/// A thread of the application, as Kafka Streams behaves.
+/// A stream thread that behaves like Kafka Streams.
 #[derive(Debug, Clone)]
 pub(super) struct Client {
     pub id: String,
@@ -179,9 +181,9 @@ pub(super) struct Client {
     pub instance: Option<String>,
     pub epoch: i32,
     pub owned: Assignment,
-    /// What it was last told to have.
+    /// The last assignment that the client received.
     pub told: Assignment,
-    /// What it last said that it has: only news are sent.
+    /// The tasks that the client last reported; it sends only changes.
     said: Option<Assignment>,
     pub topology: Topology,
 }
@@ -219,7 +221,7 @@ impl Client {
         }
     }
 
-    /// Sends a heartbeat and takes note of the answer, unless it is lost.
+    /// Sends a heartbeat and records the response, unless the response is lost.
     pub fn beat(&mut self, world: &mut World, lost: bool) -> Result<Reply, Refused> {
         let request = self.request();
         let reply = world.send(&request);
@@ -237,7 +239,7 @@ impl Client {
         reply
     }
 
-    /// Gives up what it is not to have any more, and takes what it is.
+    /// Revokes and acquires tasks to match the last assignment.
     pub fn obey(&mut self) {
         self.owned = self.told.clone();
     }
@@ -253,7 +255,7 @@ impl Client {
         reply
     }
 
-    /// Abandons everything, as a client that is fenced does.
+    /// Abandons all tasks, as a fenced client does.
     pub fn forget(&mut self) {
         self.epoch = JOINING;
         self.owned = Assignment::default();

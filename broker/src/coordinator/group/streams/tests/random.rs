@@ -1,6 +1,6 @@
-//! Random lives of a group. At every moment no task runs twice, nor is it twice in one state
-//! directory; a replay gives the same state; and once things are quiet every task has its one
-//! active owner.
+//! Random event sequences for a group. At all times, no task is active twice or appears twice in
+//! one state directory, and a replay gives the same state. Once the events stop, every task has
+//! exactly one active owner.
 
 use super::*;
 use crate::coordinator::group::streams::group::GroupState;
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 #[derive(Debug, Clone)]
 enum Event {
-    /// A heartbeat; the answer may be lost, and the client may be slow to obey.
+    /// A heartbeat. The response may be lost, and the client may be slow to apply it.
     Beat {
         client: usize,
         lost: bool,
@@ -20,11 +20,12 @@ enum Event {
         client: usize,
         for_good: bool,
     },
-    /// Its process ends without a word, and another one comes for it.
+    /// The client exits without leaving, and another one replaces it.
     Die {
         client: usize,
     },
-    /// The source goes, or comes back with another size; the internal topics with it.
+    /// The source topic is deleted or recreated with another size, and the internal topics are
+    /// deleted.
     Source {
         partitions: usize,
     },
@@ -138,7 +139,7 @@ fn run(events: Vec<Event>, settings: StreamsGroupSettings) {
         let obeyed = clients.iter().all(|c| c.owned == c.told);
         let alive = |id: &String| clients.iter().any(|client| client.id == *id);
         let no_dead = world.group.members.keys().all(alive);
-        // One that has just taken over believes for a while that the topics are as they were.
+        // A new coordinator assumes for a while that the topics are unchanged.
         let has_looked = world.group.configured.is_some();
         if obeyed && no_dead && has_looked && world.group.state() == GroupState::Stable {
             break;

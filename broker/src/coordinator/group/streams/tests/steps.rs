@@ -1,4 +1,4 @@
-//! One thing at a time.
+//! Step-by-step scenarios.
 
 use super::*;
 use crate::coordinator::group::streams::group::GroupState;
@@ -7,7 +7,7 @@ use crate::coordinator::group::streams::member::Endpoint;
 use crate::coordinator::group::{CommitOffset, CommitRequest};
 use kafka_protocol::error::ResponseError;
 
-/// Joins, makes the internal topics, and gets its tasks.
+/// Joins a client, creates the internal topics, and waits for its tasks.
 fn settled(world: &mut World, id: &str) -> Client {
     let mut client = Client::new(id, id);
     for _ in 0..3 {
@@ -75,7 +75,7 @@ fn who_runs_an_old_application_is_told_so_and_a_new_one_has_to_wait() {
     changed.topology.epoch = -1;
     let reply = changed.beat(&mut world, false).unwrap();
     assert_eq!(codes(&reply), [Status::STALE_TOPOLOGY]);
-    // When all have gone, whoever comes decides.
+    // Once the group is empty, the next member's topology is accepted.
     changed.leave(&mut world, -1).unwrap();
     client.leave(&mut world, -1).unwrap();
     changed.topology.epoch = 0;
@@ -116,7 +116,7 @@ fn members_find_each_others_state() {
         ..a.request()
     };
     let reply = world.send(&request).unwrap();
-    let endpoints = reply.endpoints.expect("news");
+    let endpoints = reply.endpoints.expect("updated endpoints");
     assert_eq!(endpoints[0].endpoint, endpoint);
     let expected = [("in", vec![0, 1]), ("words", vec![0, 1])];
     let expected = expected.map(|(topic, partitions)| (topic.to_owned(), partitions));
@@ -141,7 +141,7 @@ fn a_new_coordinator_may_hear_late_of_topics() {
     let old = std::mem::replace(&mut world.turn.image, current);
     let reply = a.beat(&mut world, false).unwrap();
     assert!(reply.statuses.is_empty() && reply.epoch == epoch && reply.tasks.is_none());
-    // What is gone for longer is gone.
+    // A topic that stays missing is considered deleted.
     world.turn.image = old;
     world.group = world.replayed();
     world.group.start(world.turn.clock_ms, 3, &world.settings);

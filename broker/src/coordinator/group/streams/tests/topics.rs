@@ -1,4 +1,4 @@
-//! Sizes of internal topics.
+//! Partition counts of internal topics.
 
 use super::{internal, with_topic, word_count};
 use crate::coordinator::group::streams::topics::{Problem, configure};
@@ -15,7 +15,8 @@ fn image(topics: &[(&str, usize)]) -> MetadataImage {
         .fold(image, |image, (name, size)| with_topic(&image, name, *size))
 }
 
-/// One part that joins `a` and the repartition topic `r`, to which another part writes from `b`.
+/// One subtopology joins `a` with the repartition topic `r`, which another subtopology writes from
+/// `b`.
 fn join(partitions_of_r: i32) -> Topology {
     let writes = Subtopology {
         sources: vec!["b".to_owned()],
@@ -68,14 +69,14 @@ fn topics_of_another_size_are_no_use() {
 
 #[test]
 fn a_loop_has_the_size_of_what_comes_in() {
-    // The second part reads its own results again.
+    // The second subtopology reads its own output.
     let mut topology = word_count();
     let counts = topology.subtopologies.get_mut("1").unwrap();
     counts.repartition_sources.push(internal("again"));
     counts.repartition_sinks.push("again".to_owned());
     let configured = configure(&topology, &image(&[("in", 3)])).unwrap();
     assert_eq!(configured.partitions["again"], 3);
-    // Without anything that comes in there is no size.
+    // Without an external source, the partition count cannot be determined.
     topology.subtopologies.remove("0");
     let counts = topology.subtopologies.get_mut("1").unwrap();
     counts.repartition_sources.remove(0);
