@@ -1,4 +1,5 @@
-//! Any page, topic or group by a part of its name: a page, and JSON for the dialog in the browser.
+//! Finds pages, topics and groups by a part of their name. Serves an HTML page, and JSON for the
+//! command palette.
 
 use crate::console::{Console, Frame, Result, Section, Trouble, Visit, encoded, render};
 use askama::Template;
@@ -14,9 +15,9 @@ use tidelog_client::GroupListing;
 use tidelog_groups::listing;
 use tokio::time::timeout;
 
-/// Of topics, and of groups.
+/// Maximum number of results, for topics and for groups separately.
 const FOUND_MAX: usize = 8;
-/// Groups come from all brokers: those found by then are enough.
+/// Listing groups queries all brokers; after this timeout the results omit groups.
 const GROUPS_LIMIT: Duration = Duration::from_secs(3);
 
 pub fn routes() -> Router<Arc<Console>> {
@@ -87,7 +88,7 @@ async fn find(
     )
 }
 
-/// Those of the menu.
+/// The menu pages that match.
 fn pages(wanted: &str) -> Vec<Found> {
     let pages = Section::MENU.iter();
     let pages = pages.filter(|(_, _, word)| word.to_lowercase().contains(wanted));
@@ -99,7 +100,7 @@ fn pages(wanted: &str) -> Vec<Found> {
     found.collect()
 }
 
-/// The groups and queues that are listed in time, and whether those are all.
+/// The groups and queues listed before the timeout, and whether the list is complete.
 async fn list_groups(visit: &Visit) -> (Vec<GroupListing>, bool) {
     let listed = async { listing::groups(&*visit.admin().await.ok()?).await.ok() };
     match timeout(GROUPS_LIMIT, listed).await {
@@ -128,8 +129,8 @@ fn groups(listed: &[GroupListing], wanted: &str) -> Vec<Found> {
     found.collect()
 }
 
-/// The few names that are meant most likely: that very name, then those that begin so, then those
-/// that have it somewhere; the shorter first.
+/// The best matches: the exact name, then names with that prefix, then names that contain it,
+/// shorter names first.
 fn best(wanted: &str, names: impl Iterator<Item = String>) -> Vec<String> {
     let rank = |name: String| {
         let at = name.to_lowercase().find(wanted)?;

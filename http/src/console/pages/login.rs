@@ -1,4 +1,4 @@
-//! The way in and out.
+//! Login and logout.
 
 use crate::console::guard::is_by_https;
 use crate::console::{Console, Frame, Notice, Result, Trouble, cookie};
@@ -12,12 +12,12 @@ use axum::routing::{get, post};
 use serde::Deserialize;
 use std::sync::Arc;
 
-/// Strangers have so much read.
+/// Maximum request body size for unauthenticated clients.
 const BYTES_MAX: usize = 16 * 1024;
 
-/// Why a page takes no password.
-pub const NOT_PRIVATE: &str = "A password would cross the network in plain text: come by https, for \
-                               which the broker has the setting http.tls.";
+/// The error for a password submitted over an insecure connection.
+pub const NOT_PRIVATE: &str = "The password would be sent in plain text. Connect over HTTPS, which the broker setting \
+     http.tls enables.";
 
 pub fn routes() -> Router<Arc<Console>> {
     Router::new()
@@ -95,16 +95,18 @@ async fn log_in(
         name: given.name.clone(),
         address: caller.address,
     };
-    // Before the password is checked: one that changes meanwhile is not what was checked.
+    // Read the credentials before checking the password, so that a concurrent password change
+    // invalidates the session.
     let credentials = console.house.credentials(&given.name);
     let is_right = console.house.log_in(&person, &given.password).await;
     let Some(credentials) = credentials.filter(|_| is_right) else {
-        return refused("No user has this name and password.", given);
+        return refused("Invalid user name or password.", given);
     };
-    // The new cookie replaces the old one, whose session no logout could reach any more.
+    // The new cookie replaces the old one, whose session could then no longer be logged out.
     end_sessions(&console, &asked);
     let secret = console.sessions.begin(&given.name, credentials);
-    let secret = secret.ok_or_else(|| Trouble::Failed("no random numbers".to_owned()))?;
+    let secret =
+        secret.ok_or_else(|| Trouble::Failed("cannot generate a session secret".to_owned()))?;
     let cookie = cookie::keep(&asked, &secret, is_by_https(&asked, &caller));
     let next = Redirect::to(inside(&given.next));
     Ok(([(header::SET_COOKIE, cookie)], next).into_response())
@@ -121,7 +123,7 @@ fn end_sessions(console: &Console, asked: &HeaderMap) {
     secrets.for_each(|secret| console.sessions.end(secret));
 }
 
-/// A page of ours: an address that somebody has sent leads nowhere else.
+/// Restricts the redirect target to the console, to prevent open redirects.
 fn inside(next: &str) -> &str {
     let is_ours = next.starts_with("/ui/") && !next.contains(['\\', '\r', '\n']);
     if is_ours { next } else { "/ui/" }

@@ -1,4 +1,4 @@
-//! The way in, through all that a request passes.
+//! Login tests that pass through all middleware.
 
 use super::inside;
 use crate::house::{Caller, House, Listed, Person};
@@ -18,7 +18,7 @@ use tower::ServiceExt as _;
 
 const HOST: &str = "127.0.0.1:9292";
 
-/// A cluster with passwords. Everybody sees the topic of their own name.
+/// A secured cluster. Each user sees one topic, named after the user.
 #[derive(Default)]
 struct Shut(Mutex<HashMap<String, String>>);
 
@@ -99,7 +99,7 @@ impl Browser {
             .routes
             .clone()
             .oneshot(Request::from_parts(parts, body));
-        let answer = answered.await.expect("an answer");
+        let answer = answered.await.expect("a response");
         let text = |name| {
             let value = answer.headers().get(name).map(|value| value.to_str());
             value.map_or_else(String::new, |value| value.expect("text").to_owned())
@@ -153,10 +153,13 @@ async fn who_has_logged_in_sees_their_own_until_the_end() {
 
     let wrong = browser.post("/ui/login", "name=ann&password=Secret").await;
     assert_eq!((wrong.status, &*wrong.cookie), (StatusCode::FORBIDDEN, ""));
-    assert!(wrong.text.contains("No user has this name and password"));
+    assert!(wrong.text.contains("Invalid user name or password"));
     let nobody = browser.post("/ui/login", "name=bob&password=secret").await;
     let alike = nobody.text.replace("\"bob\"", "\"ann\"");
-    assert_eq!(alike, wrong.text, "nobody is told who there is");
+    assert_eq!(
+        alike, wrong.text,
+        "the response does not reveal whether the user exists"
+    );
 
     const RIGHT: &str = "name=ann&password=secret&next=/ui/topics";
     let right = browser.post("/ui/login", RIGHT).await;
@@ -172,7 +175,7 @@ async fn who_has_logged_in_sees_their_own_until_the_end() {
     assert_eq!(browser.cookie, "tidelog-9292=");
     browser.cookie = kept;
     let after = browser.get("/ui/topics").await;
-    assert_eq!(after.status, StatusCode::SEE_OTHER, "the session is over");
+    assert_eq!(after.status, StatusCode::SEE_OTHER, "the session has ended");
 
     browser.post("/ui/login", RIGHT).await;
     assert_eq!(browser.get("/ui/topics").await.status, StatusCode::OK);
@@ -184,7 +187,7 @@ async fn who_has_logged_in_sees_their_own_until_the_end() {
     assert_eq!(
         changed.status,
         StatusCode::SEE_OTHER,
-        "it was another password"
+        "a password change ends the session"
     );
 }
 
@@ -216,7 +219,7 @@ async fn other_sites_change_nothing_and_their_links_lead_on() {
         (refused.status, &*refused.cookie),
         (StatusCode::FORBIDDEN, "")
     );
-    // The browser keeps the cookie back, and sends it when our own page asks again.
+    // The browser withholds the cookie, and sends it when the console's own page reloads.
     let link = Request::get("/ui/topics?a=%22&b").header("sec-fetch-site", "cross-site");
     let link = link.body(Body::empty());
     let again = browser.ask(link.expect("a request")).await;

@@ -1,4 +1,4 @@
-//! The first page: whether the cluster is well, how it does, and where to begin.
+//! The overview page: cluster health, metrics and first steps.
 
 mod queues;
 mod trouble;
@@ -18,9 +18,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use trouble::{Trouble, Weight};
 
-/// Topics and groups that are named.
+/// The number of topics and groups listed.
 const FIRST: usize = 5;
-/// Where commands find a cluster by themselves.
+/// The default bootstrap address of the command-line tools.
 const DEFAULT_ADDRESS: &str = "127.0.0.1:9092";
 
 pub fn routes() -> Router<Arc<Console>> {
@@ -31,9 +31,9 @@ pub fn routes() -> Router<Arc<Console>> {
 #[template(path = "overview.html")]
 struct Page {
     frame: Frame,
-    /// `None` for who may not see the cluster as a whole.
+    /// `None` if the user may not describe the cluster.
     seen: Option<Seen>,
-    /// Where there is no topic yet: what commands need to find the cluster, with a blank before it.
+    /// Set if there are no topics yet: the options for the example commands, with a leading space.
     begin: Option<String>,
     needs_login: bool,
 }
@@ -41,7 +41,7 @@ struct Page {
 struct Seen {
     cluster: Cluster,
     trouble: Vec<Trouble>,
-    /// Living brokers.
+    /// The number of live brokers.
     alive: usize,
     /// Brokers whose statistics are included.
     reporting: usize,
@@ -95,7 +95,7 @@ impl Seen {
         }
     }
 
-    /// The cluster in a few words, and the class of their notice.
+    /// The CSS class and text of the health summary.
     fn summary(&self) -> (&'static str, &'static str) {
         match self.trouble.first().map(|trouble| trouble.weight) {
             None => (
@@ -108,7 +108,7 @@ impl Seen {
     }
 }
 
-/// Leaders of a topic's partitions may be several brokers.
+/// The busiest topics, summed over the brokers that lead their partitions.
 fn busiest(told: &[&Told]) -> Vec<Busy> {
     let mut topics: BTreeMap<&str, Busy> = BTreeMap::new();
     for busy in told.iter().flat_map(|told| &told.busiest) {

@@ -16,7 +16,7 @@ const QUEUES_MAX: usize = 200;
 
 #[derive(Default)]
 pub struct Backlogs {
-    /// The deepest first.
+    /// Ordered by depth, highest first.
     pub queues: Vec<Known>,
     /// Whether every queue has reported.
     pub is_complete: bool,

@@ -1,17 +1,17 @@
-//! Whether the cluster is well, and if not, what is wrong and what to do: by what its brokers say of
-//! themselves, as `/readyz` and `tidelog cluster status` do.
+//! Diagnoses cluster health from the brokers' own reports, as `/readyz` and `tidelog cluster
+//! status` do, and suggests remedies.
 
 use crate::console::amounts::counted;
 use crate::figures::Cluster;
 use std::collections::BTreeMap;
 use tidelog_client::TopicPartition;
 
-/// How bad it is, from the least on.
+/// Severity, in ascending order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Weight {
-    /// All is served, with less behind it than there should be.
+    /// Everything is available, but with reduced redundancy.
     Warning,
-    /// Somebody is not served.
+    /// Some data or service is unavailable.
     Failure,
 }
 
@@ -19,13 +19,13 @@ pub enum Weight {
 pub struct Trouble {
     pub weight: Weight,
     pub text: String,
-    /// What helps; empty where the text says it.
+    /// The remedy; empty if the text includes it.
     pub remedy: &'static str,
-    /// A page that shows more.
+    /// The URL and label of a page with details.
     pub place: Option<(String, String)>,
 }
 
-/// The worst first.
+/// All problems, most severe first.
 pub fn find(cluster: &Cluster) -> Vec<Trouble> {
     let mut found = Vec::new();
     found.extend(said(cluster));
@@ -37,7 +37,7 @@ pub fn find(cluster: &Cluster) -> Vec<Trouble> {
     found
 }
 
-/// What brokers say of themselves and of the partitions they know: the same things once.
+/// The problems that brokers report about themselves and their partitions, deduplicated.
 fn said(cluster: &Cluster) -> Vec<Trouble> {
     let mut said: BTreeMap<(Weight, &str), Vec<i32>> = BTreeMap::new();
     let told = || {
@@ -107,7 +107,7 @@ fn behind(cluster: &Cluster) -> Option<Trouble> {
         return None;
     }
     const NAMED_MAX: usize = 5;
-    // People's own topics first.
+    // List user topics before internal ones.
     first.sort_by_key(|name| (name.starts_with("__"), name.clone()));
     let more = if count > NAMED_MAX { ", …" } else { "" };
     first.truncate(NAMED_MAX);

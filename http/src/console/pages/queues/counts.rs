@@ -5,7 +5,7 @@ use crate::console::pages::groups::since;
 use tidelog_client::QueueStatus;
 use tidelog_groups::queue::Known;
 
-/// In place of a count that no broker has reported.
+/// Shown in place of a count that no broker has reported.
 pub const UNKNOWN: &str = "unknown";
 
 pub struct Counts {

@@ -1,4 +1,4 @@
-//! All queues, a page of them at a time.
+//! The paginated list of queues.
 
 use super::counts::Counts;
 use super::letters::pending;
@@ -21,9 +21,9 @@ use tidelog_groups::queue::{Known, known};
 use tokio::time::{Instant, timeout_at};
 
 const ROWS: usize = 50;
-/// The page does not wait longer for figures.
+/// The page waits at most this long for statistics.
 const FIGURES_LIMIT: Duration = Duration::from_secs(2);
-/// Queues whose dead letters are counted at the same time.
+/// The number of queues whose dead letters are counted concurrently.
 const COUNTS_AT_ONCE: usize = 8;
 
 pub fn routes() -> Router<Arc<Console>> {
@@ -33,9 +33,9 @@ pub fn routes() -> Router<Arc<Console>> {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Which {
-    /// Part of the name.
+    /// A substring of the name.
     find: String,
-    /// From 1.
+    /// The page number, from 1.
     page: Option<usize>,
 }
 
@@ -49,13 +49,13 @@ impl Which {
 
 struct Row {
     name: String,
-    /// None when the brokers did not respond in time.
+    /// `None` if the brokers did not respond in time.
     known: Option<Known>,
     dead_letters: String,
 }
 
 impl Row {
-    /// Dead letters that cannot be written stand in the way of all behind them.
+    /// Whether dead letters cannot be written, which blocks all later records.
     fn has_trouble(&self) -> bool {
         let mut queues = self.known.iter().flat_map(Known::queues);
         queues.any(|queue| queue.trouble.is_some())
@@ -67,7 +67,7 @@ impl Row {
 struct Page {
     frame: Frame,
     find: String,
-    /// Address of the list's other pages, up to their number.
+    /// The URL prefix for pagination links.
     base: String,
     rows: Vec<Row>,
     gap: Option<Gap>,

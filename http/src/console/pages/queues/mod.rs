@@ -1,6 +1,6 @@
-//! Queues, which are share groups: [`list`] has all of them. Each has a head, [`About`], above what
-//! it is like ([`one`]), what it hands out next ([`next`]), what it has given up ([`letters`]) and
-//! its [`settings`]; their templates extend `queue.html`.
+//! Queues (share groups). [`list`] shows all of them. A queue's pages share the header
+//! [`QueueHeader`] and extend `queue.html`: its overview ([`one`]), next records ([`next`]), dead
+//! letters ([`letters`]) and [`settings`].
 
 pub mod counts;
 mod letters;
@@ -20,9 +20,9 @@ use tidelog_client::{ConsumerConfig, GroupDescription, ProducerConfig};
 use tidelog_groups::reader::Reach;
 use tidelog_groups::{DEAD, SHARE};
 
-/// Of one answer or request: brokers pass on a mebibyte at most.
+/// Maximum size of one request or response; brokers forward at most one mebibyte.
 const BYTES_MAX: usize = 512 << 10;
-/// Fetched ahead for one page.
+/// Maximum bytes prefetched for one page.
 const AHEAD_MAX: usize = 2 << 20;
 
 pub fn routes() -> Router<Arc<Console>> {
@@ -35,7 +35,7 @@ pub fn routes() -> Router<Arc<Console>> {
         .merge(setting::routes())
 }
 
-/// The part of a queue's pages that is open.
+/// The selected tab of a queue's pages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Tab {
     Overview,
@@ -45,7 +45,7 @@ pub enum Tab {
 }
 
 impl Tab {
-    /// Tab, end of the address behind the queue's own, word.
+    /// Each tab with its URL suffix and label.
     pub const ALL: [(Tab, &'static str, &'static str); 4] = [
         (Tab::Overview, "", "Overview"),
         (Tab::Next, "/next", "Next records"),
@@ -54,7 +54,7 @@ impl Tab {
     ];
 }
 
-/// What stands above each of a queue's pages: their field `queue`, beside `frame`.
+/// The header of each queue page, held in its `queue` field next to `frame`.
 pub struct About {
     pub description: GroupDescription,
     pub tab: Tab,
@@ -63,7 +63,7 @@ pub struct About {
 
 impl About {
     /// # Errors
-    /// When there is no such queue, or whoever looks may not see it.
+    /// Fails if the queue does not exist or the user may not describe it.
     pub async fn of(visit: &Visit, name: &str, tab: Tab) -> Result<About> {
         let description = describe(visit, name).await?;
         if description.state == DEAD || description.kind != SHARE {
@@ -84,12 +84,12 @@ impl About {
         format!("/ui/queues/{}", encoded(self.name()))
     }
 
-    /// Where what is the same for all groups is done to it.
+    /// The URL prefix of the actions shared with consumer groups.
     pub fn as_group(&self) -> String {
         format!("/ui/groups/{}", encoded(self.name()))
     }
 
-    /// The command that shows the next records without taking them.
+    /// The command that shows the next records without consuming them.
     pub fn peek_command(&self) -> String {
         peek_command(self.name())
     }
@@ -98,7 +98,7 @@ impl About {
         counted(self.description.members.len(), "worker")
     }
 
-    /// A member as people know it.
+    /// The display name of a member.
     pub fn member(&self, id: &str) -> String {
         let mut members = self.description.members.iter();
         let member = members.find(|member| member.member_id == id);
@@ -115,7 +115,7 @@ fn peek_command(name: &str) -> String {
     format!("tidelog queue peek -- '{}'", name.replace('\'', r"'\''"))
 }
 
-/// How pages read and write records of queues.
+/// The client configuration with which pages read and write queue records.
 fn reach(visit: &Visit) -> Reach {
     let mut reading = ConsumerConfig::default()
         .with_bytes_max(BYTES_MAX)

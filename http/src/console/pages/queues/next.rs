@@ -1,4 +1,4 @@
-//! The records that a queue hands out next. Looking at them takes nothing out.
+//! The records that a queue will deliver next. Viewing them does not consume them.
 
 use super::{About, Tab, reach};
 use crate::console::amounts::counted;
@@ -48,7 +48,7 @@ struct Page {
     frame: Frame,
     queue: About,
     rows: Vec<Row>,
-    /// Whether the brokers tell which records are with workers.
+    /// Whether the brokers report which records are in flight.
     is_exact: bool,
     /// Partitions whose leaders did not respond.
     unreachable: usize,

@@ -1,4 +1,4 @@
-//! What a queue is like: how much waits, with whom, and what stands in the way.
+//! The overview of a queue: its backlog, in-flight records and blocking errors.
 
 use super::counts::{self, Counts};
 use super::letters::pending;
@@ -22,7 +22,7 @@ use tidelog_groups::queue::{Known, waiting};
 use tokio::time::Instant;
 
 const ROWS: usize = 50;
-/// The page does not count dead letters for longer.
+/// The page spends at most this long counting dead letters.
 const COUNT_LIMIT: Duration = Duration::from_secs(2);
 
 pub fn routes() -> Router<Arc<Console>> {
@@ -31,7 +31,7 @@ pub fn routes() -> Router<Arc<Console>> {
 
 #[derive(Deserialize)]
 struct Which {
-    /// From 1.
+    /// The page number, from 1.
     page: Option<usize>,
 }
 
@@ -41,13 +41,14 @@ struct Row {
 }
 
 impl Row {
-    /// The record at the front, if somebody has had it: nothing behind it can move the start.
+    /// The record at the start offset, if it has been delivered. The start offset cannot advance
+    /// past it.
     fn held_by(&self) -> Option<&QueueRecords> {
         let mut records = self.progress.queue.iter().flat_map(|queue| &queue.records);
         records.find(|records| Some(records.first_offset) == self.progress.start)
     }
 
-    /// The first record that nobody is done with.
+    /// The offset of the first unfinished record.
     fn front(&self) -> Option<i64> {
         self.progress.start.filter(|_| self.progress.lag != Some(0))
     }
@@ -73,7 +74,7 @@ impl Row {
     }
 }
 
-/// A figure: its name, and how much.
+/// A statistic: its label and value.
 type Figure = (&'static str, String);
 
 #[derive(Template)]
@@ -82,13 +83,13 @@ struct Page {
     frame: Frame,
     queue: About,
     counts: Counts,
-    /// Those that were not redriven.
+    /// The number of dead letters that have not been redriven.
     dead_letters: String,
     /// The depth in the last hour, if the queue is among the deepest.
     chart: Option<Chart>,
-    /// What became of records that are no longer in it.
+    /// The outcomes of records that have left the queue.
     done: Vec<Figure>,
-    /// What stands in the way.
+    /// Errors that block the queue or make its counts incomplete.
     troubles: BTreeSet<String>,
     rows: Vec<Row>,
     base: String,
@@ -152,7 +153,7 @@ fn troubles(known: &Known) -> BTreeSet<String> {
     let troubles = known.queues().filter_map(|queue| queue.trouble.as_ref());
     let dead = troubles.map(|trouble| {
         let due = count(due);
-        format!("Dead letters cannot be written, {due} wait: {trouble}.")
+        format!("Cannot write dead letters ({due} pending): {trouble}.")
     });
     let silent = known
         .silent
@@ -168,7 +169,7 @@ fn tries(count: &u32) -> String {
     }
 }
 
-/// Until when a record stays as it is.
+/// Formats the time remaining until a record's lock or backoff expires.
 fn until(ms: &i64) -> String {
     match ms - Moment::now().ms() {
         ..1_000 => "now".to_owned(),
@@ -205,7 +206,7 @@ mod tests {
             queue.trouble = Some("topic dlq.jobs does not exist".to_owned());
         });
         let told: Vec<String> = troubles(&known).into_iter().collect();
-        let expected = "Dead letters cannot be written, 6 wait: topic dlq.jobs does not exist.";
+        let expected = "Cannot write dead letters (6 pending): topic dlq.jobs does not exist.";
         assert_eq!(told, [expected]);
     }
 

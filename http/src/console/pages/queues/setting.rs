@@ -1,4 +1,4 @@
-//! One setting of a queue, to be changed or taken back.
+//! Changes or resets one setting of a queue.
 
 use super::settings::find;
 use super::{About, Tab};
@@ -33,15 +33,15 @@ struct Page {
 #[serde(default)]
 struct Given {
     value: String,
-    /// `yes`: the queue's own value goes, whatever `value` says.
+    /// `yes` deletes the override and ignores `value`.
     reset: String,
 }
 
 impl Given {
-    /// The change, and what is told of it.
+    /// The change and its confirmation message.
     fn read(&self, name: &str) -> Result<(ConfigChange, String), String> {
         if self.reset == "yes" {
-            let text = format!("{name} has its default again.");
+            let text = format!("{name} was reset to its default.");
             return Ok((ConfigChange::Delete(name.to_owned()), text));
         }
         let value = self.value.trim();
@@ -49,7 +49,7 @@ impl Given {
         let value = number.map_or_else(|| value.to_owned(), |number| number.to_string());
         let told = of_setting(name, &value).unwrap_or_else(|| value.clone());
         let told = if told.is_empty() { "empty" } else { &told };
-        let text = format!("{name} is {told}.");
+        let text = format!("{name} is now {told}.");
         Ok((ConfigChange::Set(name.to_owned(), value), text))
     }
 }
@@ -98,7 +98,7 @@ mod tests {
         };
         let name = "share.record.lock.duration.ms";
         let set = ConfigChange::Set(name.to_owned(), "90000".to_owned());
-        let text = format!("{name} is 1 minute 30 seconds.");
+        let text = format!("{name} is now 1 minute 30 seconds.");
         assert_eq!(given(" 90s ", "").read(name), Ok((set, text)));
         assert!(given("soon", "").read(name).unwrap_err().contains("1h30m"));
         let (change, _) = given("soon", "yes").read(name).unwrap();

@@ -1,4 +1,4 @@
-//! What a queue is set to.
+//! A queue's settings.
 
 use super::{About, Tab};
 use crate::console::amounts::of_setting;
@@ -11,7 +11,7 @@ use axum::routing::get;
 use std::sync::Arc;
 use tidelog_client::{ConfigExplained, ConfigResource, ConfigSource, ErrorCode};
 
-/// Groups of other types have others.
+/// The name prefixes of the group settings that apply to queues.
 const OF_QUEUES: [&str; 2] = ["share.", "errors.deadletterqueue."];
 
 pub fn routes() -> Router<Arc<Console>> {
@@ -35,17 +35,17 @@ async fn show(visit: Visit, Path(name): Path<String>) -> Result<Response> {
     render(&visit, &page)
 }
 
-/// All settings of a queue, by name.
+/// All settings of a queue, ordered by name.
 ///
 /// # Errors
-/// When whoever looks may not see them.
+/// Fails if the user may not describe them.
 pub async fn find(visit: &Visit, queue: &str) -> Result<Vec<ConfigExplained>> {
     let resource = ConfigResource::Group(queue.to_owned());
     let found = visit.admin().await?.explain_configs(&resource).await;
     let mut found = found.map_err(|error| match error.code() {
-        Some(ErrorCode::GROUP_AUTHORIZATION_FAILED) => {
-            Trouble::Refused(format!("You may not see the settings of queue {queue}."))
-        }
+        Some(ErrorCode::GROUP_AUTHORIZATION_FAILED) => Trouble::Refused(format!(
+            "You are not authorized to view the settings of queue {queue}."
+        )),
         _ => error.into(),
     })?;
     found.retain(|one| {

@@ -1,4 +1,4 @@
-//! A new topic.
+//! Creates a topic.
 
 use super::{address, said};
 use crate::console::amounts::counted;
@@ -16,43 +16,40 @@ use tidelog_amounts::{duration_ms, plain_number, size_bytes};
 use tidelog_client::{ConfigResource, NewTopic, Operation, ResourceKind};
 
 pub fn routes() -> Router<Arc<Console>> {
-    // Below `/ui/topics/` every name is a topic's.
+    // Not under `/ui/topics/`, where every path segment is a topic name.
     Router::new().route("/ui/new/topic", get(ask).post(create))
 }
 
-/// Whether whoever looks may create topics, at least of some names.
+/// Whether the user may create topics, at least with some names.
 pub fn may_create(visit: &Visit) -> bool {
     let may = |kind, name| visit.may(Operation::Create, (kind, name));
     may(ResourceKind::Cluster, CLUSTER) || may(ResourceKind::Topic, "")
 }
 
-/// What was typed. What is empty is left to the cluster.
+/// The submitted form. Empty fields use the cluster's defaults.
 #[derive(Debug, Default, Clone, Deserialize)]
 #[serde(default)]
 struct Typed {
     name: String,
     partitions: String,
     replicas: String,
-    /// Value of `cleanup.policy`.
+    /// The value of `cleanup.policy`.
     cleanup: String,
-    /// How long records stay.
+    /// The retention time.
     time: String,
-    /// How large a partition may become.
+    /// The retention size per partition.
     size: String,
-    /// Other settings, `name=value` in each line.
+    /// Other settings, one `name=value` per line.
     settings: String,
 }
 
-/// Choices for `cleanup.policy`, with what they do.
+/// The choices for `cleanup.policy`, with their labels.
 const CLEANUPS: [(&str, &str); 5] = [
-    ("", "as the cluster has it"),
-    ("delete", "are deleted"),
-    ("compact", "stay while they are the latest of their key"),
-    (
-        "compact,delete",
-        "both: the latest of each key stays, and goes when it is old",
-    ),
-    ("none", "stay for ever"),
+    ("", "Cluster default"),
+    ("delete", "Delete old records"),
+    ("compact", "Compact: keep the latest record of each key"),
+    ("compact,delete", "Compact, and delete old records"),
+    ("none", "Keep all records forever"),
 ];
 
 #[derive(Template)]
@@ -63,14 +60,14 @@ struct Page {
     defaults: Defaults,
 }
 
-/// What a topic gets that says nothing of it, as a field shows it.
+/// The cluster's defaults, as placeholder texts.
 struct Defaults {
     partitions: String,
     replicas: String,
 }
 
 impl Defaults {
-    /// Who may not see the brokers' settings is told no numbers.
+    /// The numbers are omitted if the user may not describe broker settings.
     async fn find(visit: &Visit) -> Defaults {
         let found = async {
             let admin = visit.admin().await.ok()?;
@@ -88,9 +85,9 @@ impl Defaults {
                 .find(|setting| setting.name == name)?
                 .value
                 .as_ref()?;
-            Some(format!("{value}, as the cluster has it"))
+            Some(format!("{value} (cluster default)"))
         };
-        let shown = |name| value(name).unwrap_or_else(|| "as the cluster has it".to_owned());
+        let shown = |name| value(name).unwrap_or_else(|| "cluster default".to_owned());
         Defaults {
             partitions: shown("num.partitions"),
             replicas: shown("default.replication.factor"),
@@ -125,7 +122,7 @@ async fn create(visit: Visit, Form(typed): Form<Typed>) -> Result<Response> {
         Err(refusal) => return page(&visit, typed, Some(refusal)).await,
     };
     let admin = visit.admin().await?;
-    // A creation whose answer is lost may be asked for twice: what is wrong is found out before.
+    // Validate first, because a creation whose response is lost may be retried.
     for only_check in [true, false] {
         if let Err(error) = admin.create_topic(&topic, only_check).await {
             return page(&visit, typed, Some(said(&error))).await;
@@ -140,29 +137,29 @@ async fn create(visit: Visit, Form(typed): Form<Typed>) -> Result<Response> {
             format!(" with {}", counted(partitions, "partition"))
         },
     );
-    Ok(visit.done(&address(name), format!("Topic {name} was created{with}.")))
+    Ok(visit.done(&address(name), format!("Created topic {name}{with}.")))
 }
 
 impl Typed {
-    /// The topic that is meant.
+    /// Parses the form into a topic.
     ///
     /// # Errors
-    /// What is wrong, in words.
+    /// Returns a message that names the invalid field.
     fn read(&self) -> Result<NewTopic, String> {
         let name = self.name.trim().to_owned();
         if name.is_empty() {
-            return Err("A topic needs a name.".to_owned());
+            return Err("Enter a topic name.".to_owned());
         }
         let mut configs = Vec::new();
         let mut set = |name: &str, value: String| match configs.iter().any(|(n, _)| n == name) {
-            true => Err(format!("{name} is given twice.")),
+            true => Err(format!("{name} is specified twice.")),
             false => {
                 configs.push((name.to_owned(), value));
                 Ok(())
             }
         };
         if !self.cleanup.is_empty() {
-            // An empty policy is one, too: records stay for ever.
+            // An empty policy is valid and keeps records forever.
             let policy = self.cleanup.trim_start_matches("none");
             set("cleanup.policy", policy.to_owned())?;
         }
@@ -171,13 +168,13 @@ impl Typed {
                 "retention.ms",
                 &self.time,
                 duration_ms(&self.time),
-                "Keep them for",
+                "Retention time",
             ),
             (
                 "retention.bytes",
                 &self.size,
                 size_bytes(&self.size),
-                "Size of a partition",
+                "Retention size",
             ),
         ];
         for (setting, typed, read, field) in amounts {
@@ -191,8 +188,9 @@ impl Typed {
         let lines = self.settings.lines().map(str::trim);
         for line in lines.filter(|line| !line.is_empty()) {
             let setting = line.split_once('=');
-            let (name, value) = setting
-                .ok_or_else(|| format!("“{line}” is no setting: write NAME=VALUE in each line."))?;
+            let (name, value) = setting.ok_or_else(|| {
+                format!("“{line}” is not a setting: enter one NAME=VALUE per line.")
+            })?;
             let (name, value) = (name.trim(), value.trim());
             let number = plain_number(name, value).map_err(|error| format!("{name} {error}."))?;
             set(
@@ -210,7 +208,7 @@ impl Typed {
     }
 }
 
-/// None for nothing.
+/// Parses a positive number; `None` for an empty field.
 fn number<T: FromStr + PartialOrd + Default>(
     typed: &str,
     field: &str,
@@ -273,7 +271,7 @@ mod tests {
         assert!(refused(|t| t.name = " ".into()).contains("name"));
         assert!(refused(|t| t.partitions = "0".into()).contains("Partitions"));
         assert!(refused(|t| t.replicas = "three".into()).contains("Replicas"));
-        assert!(refused(|t| t.time = "7".into()).contains("Keep them for"));
+        assert!(refused(|t| t.time = "7".into()).contains("Retention time"));
         assert!(refused(|t| t.settings = "compact".into()).contains("“compact”"));
         assert!(refused(|t| t.settings = "segment.ms=soon".into()).contains("segment.ms"));
         let twice = refused(|t| {

@@ -1,4 +1,4 @@
-//! The end of a topic: what goes with it, and its name to be typed.
+//! Deletes a topic, after showing what is affected and asking for its name.
 
 use super::{About, Tab, address, confirmed, said};
 use crate::console::amounts::counted;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 use tidelog_client::TopicReader;
 use tidelog_groups::listing;
 
-/// More groups are only counted.
+/// Groups beyond this number are counted but not listed.
 const GROUPS_SHOWN: usize = 20;
 
 pub fn routes() -> Router<Arc<Console>> {
@@ -25,7 +25,7 @@ pub fn routes() -> Router<Arc<Console>> {
 struct Page {
     frame: Frame,
     topic: About,
-    /// None when they cannot be found out.
+    /// The groups that consume the topic; `None` if they cannot be determined.
     readers: Option<Vec<TopicReader>>,
 }
 
@@ -47,7 +47,7 @@ async fn ask(visit: Visit, Path(name): Path<String>) -> Result<Response> {
 struct Confirmed {
     #[serde(default)]
     name: String,
-    /// Of the topic that was shown: another may have its name by now.
+    /// The id of the topic that was shown, in case it has since been recreated.
     id: String,
 }
 
@@ -62,12 +62,12 @@ async fn delete(
     }
     let topic = super::find(&visit, &name).await?;
     if id(&topic.id) != given.id {
-        let refusal = "Nothing was changed: this is another topic, created since you looked.";
+        let refusal = "Nothing was changed: the topic was recreated after this page was loaded.";
         return Ok(visit.not_done(&here, refusal));
     }
     let deleted = visit.admin().await?.delete_topic_by_id(topic.id).await;
     Ok(match deleted {
-        Ok(()) => visit.done("/ui/topics", format!("Topic {name} was deleted.")),
+        Ok(()) => visit.done("/ui/topics", format!("Deleted topic {name}.")),
         Err(error) => visit.not_done(&here, said(&error)),
     })
 }

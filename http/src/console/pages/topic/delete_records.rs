@@ -1,4 +1,4 @@
-//! Makes partitions begin later: everything before a place goes.
+//! Deletes all records before a position by advancing the partitions' start offsets.
 
 use super::{About, Tab, address, confirmed, said};
 use crate::console::amounts::{count, counted};
@@ -15,7 +15,7 @@ use tidelog_amounts::date_time::now_ms;
 use tidelog_amounts::{Place, place};
 use tidelog_client::{Error, ErrorCode, PartitionContents, StartPosition, TopicPartition};
 
-/// More partitions are only counted.
+/// Partitions beyond this number are counted but not listed.
 const ROWS: usize = 50;
 
 pub fn routes() -> Router<Arc<Console>> {
@@ -26,19 +26,19 @@ pub fn routes() -> Router<Arc<Console>> {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Asked {
-    /// The first record that stays, as people name a place.
+    /// The position of the first record to keep, in input syntax.
     before: String,
     /// All partitions when empty.
     partition: String,
 }
 
-/// What one partition loses.
+/// The records that one partition would lose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Loss {
     partition: i32,
-    /// Where it begins today.
+    /// The current start offset.
     start: i64,
-    /// Where it begins then.
+    /// The new start offset.
     kept: i64,
 }
 
@@ -48,18 +48,18 @@ struct Page {
     frame: Frame,
     topic: About,
     asked: Asked,
-    /// Those that lose something; empty before anything is asked.
+    /// The partitions that would lose records; empty until a position is entered.
     losses: Vec<Loss>,
     refusal: Option<String>,
 }
 
 impl Page {
-    /// How many records will be gone.
+    /// The number of records that would be deleted.
     fn records(&self) -> i64 {
         self.losses.iter().map(|loss| loss.kept - loss.start).sum()
     }
 
-    /// What exactly is to be done, for the form that does it.
+    /// The exact offsets, for the confirmation form.
     fn offsets(&self) -> String {
         let each = self.losses.iter();
         let each = each.map(|loss| format!("{}:{}", loss.partition, loss.kept));
@@ -91,7 +91,7 @@ async fn ask(
     render(&visit, &page)
 }
 
-/// What each partition would lose, or why nothing can be deleted.
+/// The records that each partition would lose, or the reason why none can be deleted.
 async fn plan(visit: &Visit, topic: &About, asked: &Asked) -> Result<Result<Vec<Loss>, String>> {
     let before = match place(asked.before.trim()) {
         Ok(before) => before,
@@ -106,8 +106,8 @@ async fn plan(visit: &Visit, topic: &About, asked: &Asked) -> Result<Result<Vec<
         _ => !held.is_empty(),
     };
     if !is_whole {
-        let refusal = "Not every leader says just now what its partition holds. Try again in a \
-                       moment, or choose another partition.";
+        let refusal = "Some partition leaders are not responding. Try again in a moment, or select \
+             another partition.";
         return Ok(Err(refusal.to_owned()));
     }
     let time = match before {
@@ -142,12 +142,12 @@ async fn plan(visit: &Visit, topic: &About, asked: &Asked) -> Result<Result<Vec<
     });
     let losses: Vec<Loss> = losses.collect();
     Ok(match losses.is_empty() {
-        true => Err("There is no record before that.".to_owned()),
+        true => Err("There are no records before that position.".to_owned()),
         false => Ok(losses),
     })
 }
 
-/// The first offset that a partition keeps; None where it loses nothing.
+/// The first offset that a partition keeps; `None` if it loses no records.
 fn first_kept(before: Place, held: &PartitionContents, at_time: Option<i64>) -> Option<i64> {
     let offset = match before {
         Place::Earliest => return None,
@@ -156,14 +156,14 @@ fn first_kept(before: Place, held: &PartitionContents, at_time: Option<i64>) -> 
         Place::Back(number) => held.end_offset.saturating_sub(number),
         Place::Time(_) | Place::Ago(_) => at_time?,
     };
-    // Records that have come since stay.
+    // Records written since the preview are kept.
     let offset = offset.min(held.end_offset);
     (offset > held.start_offset).then_some(offset)
 }
 
 #[derive(Deserialize)]
 struct Confirmed {
-    /// `PARTITION:OFFSET`, with blanks between them.
+    /// `PARTITION:OFFSET` pairs separated by spaces.
     offsets: String,
     #[serde(default)]
     name: String,
@@ -179,14 +179,17 @@ async fn delete(
         return Ok(visit.not_done(&format!("{place}/delete-records"), refusal));
     }
     let Some(before) = read(&name, &given.offsets) else {
-        let refusal = "Nothing was deleted: the request names no offsets.";
+        let refusal = "Nothing was deleted: the request has no offsets.";
         return Ok(visit.not_done(&place, refusal));
     };
     let deleted = visit.admin().await?.delete_records(&before).await;
     Ok(match deleted {
         Ok(starts) => {
             let partitions = counted(starts.len(), "partition");
-            visit.done(&place, format!("{partitions} of {name} begin later."))
+            visit.done(
+                &place,
+                format!("Deleted records from {partitions} of {name}."),
+            )
         }
         Err(error) => visit.not_done(&place, explained(&error)),
     })
@@ -195,8 +198,8 @@ async fn delete(
 fn explained(error: &Error) -> String {
     match error.code() {
         Some(ErrorCode::POLICY_VIOLATION) => {
-            "Nothing was deleted: this topic keeps the latest record of each key \
-             (cleanup.policy=compact), and deletes none by their age."
+            "Nothing was deleted: records cannot be deleted from a compacted topic \
+             (cleanup.policy=compact)."
                 .to_owned()
         }
         _ => said(error),

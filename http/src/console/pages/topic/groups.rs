@@ -1,4 +1,4 @@
-//! Who reads a topic, and how far they are behind.
+//! The groups that consume a topic, and their lag.
 
 use super::{About, Tab};
 use crate::console::amounts::{count, counted};
@@ -24,13 +24,13 @@ pub fn routes() -> Router<Arc<Console>> {
 
 #[derive(Deserialize)]
 struct Which {
-    /// From 1.
+    /// The page number, from 1.
     page: Option<usize>,
 }
 
 struct Row {
     reader: TopicReader,
-    /// Records that wait for it; None when that is not known.
+    /// The group's lag in records; `None` if unknown.
     lag: Option<i64>,
 }
 
@@ -43,7 +43,7 @@ struct Page {
     found: usize,
     refusal: Option<String>,
     gap: Option<Gap>,
-    /// Address of the list's other pages, up to their number.
+    /// The URL prefix for pagination links.
     base: String,
     page: usize,
     pages: usize,
@@ -72,7 +72,7 @@ async fn show(
         reader,
     });
     let mut rows: Vec<Row> = rows.collect();
-    // Whoever is furthest behind comes first.
+    // Highest lag first.
     rows.sort_by_key(|row| Reverse(row.lag));
     let found = rows.len();
     let pages = found.div_ceil(ROWS).max(1);
@@ -95,7 +95,7 @@ async fn show(
     render(&visit, &page)
 }
 
-/// Kafka's word for queues.
+/// Kafka's group type for queues.
 const SHARE: &str = "share";
 
 impl Row {
@@ -128,7 +128,7 @@ async fn assignments(
     each.collect()
 }
 
-/// The lag as the group's own page counts it; none if a partition's offsets are unknown.
+/// The lag as the group's own page counts it; `None` if a partition's offsets are unknown.
 fn lag<'a>(
     committed: &BTreeMap<i32, i64>,
     assigned: &BTreeSet<i32>,

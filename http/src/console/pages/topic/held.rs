@@ -1,17 +1,17 @@
-//! What a topic holds, as far as its partitions' leaders have told it.
+//! The record count and size of a topic, as reported by its partition leaders.
 
 use crate::console::amounts::{count, counted, size};
 use std::collections::BTreeMap;
 use tidelog_client::{PartitionContents, TopicInfo, TopicPartition};
 
-/// Of a whole topic.
+/// Totals for a whole topic.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Held {
-    /// None when a partition's leader has not told it.
+    /// `None` if a partition's leader has not reported.
     pub records: Option<i64>,
-    /// Of each replica.
+    /// The size of one replica.
     pub bytes: Option<i64>,
-    /// Partitions that nobody leads.
+    /// The number of partitions without a leader.
     pub leaderless: usize,
 }
 
@@ -37,14 +37,15 @@ impl Held {
         self.bytes.map(size)
     }
 
-    /// What is wrong with the topic, in a few words.
+    /// A short description of the topic's problem, if any.
     pub fn trouble(&self) -> Option<String> {
         let partitions = || counted(self.leaderless, "partition");
-        (self.leaderless > 0).then(|| format!("{} without leader", partitions()))
+        (self.leaderless > 0).then(|| format!("{} without a leader", partitions()))
     }
 }
 
-/// How many there are between its first and its last; compaction and transactions leave gaps.
+/// The offset span of a partition. It overcounts records where compaction or transactions left
+/// gaps.
 pub fn records(held: &PartitionContents) -> i64 {
     (held.end_offset - held.start_offset).max(0)
 }

@@ -1,5 +1,5 @@
-//! One topic: a file for each thing to know of it or to do with it. All of its pages have the same
-//! head, [`About`], and their templates extend `topic.html`.
+//! The pages of one topic, one file per view or action. They share the header [`TopicHeader`], and
+//! their templates extend `topic.html`.
 
 mod create;
 mod delete;
@@ -28,9 +28,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidelog_client::{Error, PartitionContents, TopicInfo, TopicPartition};
 
-/// Figures that take longer are left out of a page.
+/// Statistics that take longer than this are omitted from a page.
 const FIGURES_LIMIT: Duration = Duration::from_secs(1);
-/// Whoever is about to delete something had better wait for them.
+/// A longer timeout for pages that preview a deletion, where the numbers matter more.
 const DANGER_LIMIT: Duration = Duration::from_secs(5);
 
 pub fn routes() -> Router<Arc<Console>> {
@@ -50,19 +50,19 @@ pub fn routes() -> Router<Arc<Console>> {
         .merge(tail::routes())
 }
 
-/// The part of a topic's pages that is open.
+/// The selected tab of a topic's pages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Tab {
     Messages,
     Partitions,
     Settings,
     Groups,
-    /// Only of topics that keep dead letters.
+    /// Shown only for dead-letter topics.
     Letters,
 }
 
 impl Tab {
-    /// Tab, end of the address behind the topic's own, word.
+    /// Each tab with its URL suffix and label.
     pub const ALL: [(Tab, &'static str, &'static str); 4] = [
         (Tab::Messages, "", "Messages"),
         (Tab::Partitions, "/partitions", "Partitions"),
@@ -71,27 +71,28 @@ impl Tab {
     ];
 }
 
-/// What stands above each of a topic's pages: their field `topic`, beside `frame`.
+/// The header of each topic page, held in its `topic` field next to `frame`.
 #[derive(Debug)]
 pub struct About {
     pub info: Arc<TopicInfo>,
     pub tab: Tab,
-    /// Of those partitions whose leaders have told it in time.
+    /// Offsets and sizes of the partitions whose leaders responded in time.
     pub contents: BTreeMap<TopicPartition, PartitionContents>,
     pub held: Held,
 }
 
 impl About {
     /// # Errors
-    /// When there is no such topic, or whoever looks may not see it.
+    /// Fails if the topic does not exist or the user may not describe it.
     pub async fn of(visit: &Visit, name: &str, tab: Tab) -> Result<About> {
         About::within(FIGURES_LIMIT, visit, name, tab).await
     }
 
-    /// As [`About::of`], for a page that says what will be deleted: it waits longer for figures.
+    /// Like [`TopicHeader::of`], but waits longer for statistics, for a page that previews a
+    /// deletion.
     ///
     /// # Errors
-    /// Those of [`About::of`].
+    /// See [`TopicHeader::of`].
     async fn in_danger(visit: &Visit, name: &str, tab: Tab) -> Result<About> {
         About::within(DANGER_LIMIT, visit, name, tab).await
     }
@@ -112,17 +113,17 @@ impl About {
         &self.info.name
     }
 
-    /// Address of the topic's pages.
+    /// The base URL of the topic's pages.
     pub fn address(&self) -> String {
         address(&self.info.name)
     }
 
-    /// Whether its name says that queues or consumers put there what they have given up.
+    /// Whether its name marks it as a dead-letter topic.
     pub fn keeps_letters(&self) -> bool {
         self.name().starts_with("dlq.") || self.name().ends_with(".dlq")
     }
 
-    /// In a line: how many partitions it has, how much is in them.
+    /// A one-line summary: partitions, replicas, records and size.
     pub fn figures(&self) -> String {
         let replicas = self.info.partitions.first().map_or(0, |p| p.replicas.len());
         let partitions = counted(self.info.partitions.len(), "partition");
@@ -132,7 +133,7 @@ impl About {
         figures.join(" · ")
     }
 
-    /// Partitions whose leaders have not told what they hold.
+    /// The number of partitions whose leaders have not reported their contents.
     fn untold(&self) -> usize {
         self.info
             .partitions
@@ -140,20 +141,20 @@ impl About {
             .saturating_sub(self.contents.len())
     }
 
-    /// What a partition holds, if its leader has told it.
+    /// The offsets and size of a partition, if its leader reported them.
     pub fn contents_of(&self, partition: i32) -> Option<&PartitionContents> {
         let place = TopicPartition::new(self.name(), partition);
         self.contents.get(&place)
     }
 }
 
-/// Address of a topic's pages.
+/// The base URL of a topic's pages.
 pub fn address(topic: &str) -> String {
     format!("/ui/topics/{}", encoded(topic))
 }
 
 /// # Errors
-/// When there is no such topic, or whoever looks may not see it.
+/// Fails if the topic does not exist or the user may not describe it.
 pub async fn find(visit: &Visit, name: &str) -> Result<Arc<TopicInfo>> {
     let found = visit.admin().await?.describe_topic(name).await;
     found.map_err(|error| match error {
@@ -162,7 +163,7 @@ pub async fn find(visit: &Visit, name: &str) -> Result<Arc<TopicInfo>> {
     })
 }
 
-/// Why something was refused, in the broker's own words where it has any.
+/// The message for an error, preferring the broker's own text.
 fn said(error: &Error) -> String {
     match error {
         Error::Broker {
@@ -173,15 +174,15 @@ fn said(error: &Error) -> String {
     }
 }
 
-/// For what cannot be undone: whether the name was typed, or what to say.
+/// Checks that the user typed the topic name to confirm an irreversible action.
 ///
 /// # Errors
-/// When it was not.
+/// Returns the message to show if the name does not match.
 fn confirmed(topic: &str, typed: &str) -> Result<(), String> {
     match typed.trim() == topic {
         true => Ok(()),
         false => Err(format!(
-            "Nothing was changed: to go on, type the name of the topic, {topic}."
+            "Nothing was changed: to confirm, type the topic name, {topic}."
         )),
     }
 }

@@ -1,4 +1,4 @@
-//! Bringing letters back: how many that are and what becomes of them, and then the deed.
+//! Redrives dead letters after previewing their number and outcome.
 
 use super::choice::{AT_ONCE, Chosen};
 use super::{Source, told};
@@ -27,7 +27,7 @@ pub fn routes() -> Router<Arc<Console>> {
         )
 }
 
-/// The fields of a form; some come several times.
+/// The fields of a form; some may repeat.
 type Given = Vec<(String, String)>;
 
 #[derive(Template)]
@@ -35,7 +35,7 @@ type Given = Vec<(String, String)>;
 struct Page {
     frame: Frame,
     source: Source,
-    /// Sent again with the confirmation.
+    /// Resubmitted with the confirmation.
     given: Given,
     report: Report,
 }
@@ -120,7 +120,7 @@ async fn bring(visit: Visit, source: Source, given: &Given) -> Result<Response> 
     }
     let admin = visit.admin().await?;
     let found = find(&visit, &admin, (&source, &chosen)).await;
-    // A browser that goes away does not end it in the middle.
+    // Run in a separate task, so that a disconnecting browser does not cancel the redrive halfway.
     let bringing = tokio::spawn(async move {
         let mut letters = found?;
         letters.plan(&mut |_| ()).await?;
@@ -165,7 +165,7 @@ fn summary(report: &Report) -> String {
     }
     let left: u64 = report.skipped.values().chain(report.stay.values()).sum();
     if is_capped(report) {
-        text += " More may be left.";
+        text += " More may remain.";
     }
     if left > 0 {
         text += &format!(" Skipped {}.", counted(left, "dead letter"));

@@ -1,28 +1,28 @@
-//! Which dead letters are meant, as addresses and forms say it.
+//! The selection of dead letters in URLs and forms.
 
 use std::collections::{BTreeMap, BTreeSet};
 use tidelog_client::{TopicInfo, TopicPartition};
 use tidelog_groups::letters::{Choice, Letter, Stretch};
 
-/// In one go; what is left waits for the next.
+/// Maximum number of dead letters per redrive; the rest need another one.
 pub const AT_ONCE: u64 = 10_000;
 
-/// A letter's own partition and offset.
+/// The partition and offset of a dead letter in the dead-letter topic.
 pub type Own = (i32, i64);
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Chosen {
-    /// None: all that have the reason.
+    /// Empty selects all that match `reason`.
     pub letters: BTreeSet<Own>,
-    /// A part of it, in any case of letters.
+    /// A case-insensitive substring of the reason.
     pub reason: String,
-    /// All are meant. Without a word nothing is: an empty choice is a slip.
+    /// Selects all. This must be explicit, because an empty selection is probably a mistake.
     pub all: bool,
-    /// Also redrive letters that could harm other records.
+    /// Also redrive dead letters that could harm other records.
     pub force: bool,
 }
 
-/// Reads `PARTITION:OFFSET`.
+/// Parses `PARTITION:OFFSET`.
 pub fn own(text: &str) -> Option<Own> {
     let (partition, offset) = text.split_once(':')?;
     let own = (partition.parse().ok()?, offset.parse().ok()?);
@@ -48,7 +48,7 @@ impl Chosen {
         self.letters.is_empty() && !self.all
     }
 
-    /// Those of the queue, or all, in a topic.
+    /// Builds the filter for one queue's dead letters in `topic`, or for all of them.
     pub fn of(&self, queue: Option<String>, topic: &str) -> Choice {
         let mut within = Stretch::new();
         for &(partition, offset) in &self.letters {
@@ -71,7 +71,7 @@ impl Chosen {
     }
 }
 
-/// Whether a letter is of the queue, and has the text in its reason.
+/// Matches the dead letters of the queue whose reason contains the text.
 pub fn fits(
     queue: Option<String>,
     reason: &str,
@@ -83,7 +83,7 @@ pub fn fits(
     }
 }
 
-/// All of a topic from a letter on, partition by partition.
+/// The offset ranges of a topic from one dead letter on, in partition order.
 pub fn from(topic: &TopicInfo, (first, offset): Own) -> Stretch {
     let indexes = topic.partitions.iter().map(|partition| partition.index);
     let ranges = indexes.filter(|index| *index >= first).map(|index| {

@@ -22,7 +22,7 @@ pub async fn pending(visit: &Visit, queue: &str, deadline: Instant) -> String {
     }
 }
 
-/// Returns whether all dead letters were read; none after an error.
+/// Returns whether all dead letters were read; `None` after an error.
 async fn scan(visit: &Visit, queue: &str, count: &mut usize) -> Option<bool> {
     let admin = visit.admin().await.ok()?;
     let Some(topic) = letters_topic(&admin, queue).await.ok()? else {

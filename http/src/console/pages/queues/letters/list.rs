@@ -1,5 +1,4 @@
-//! The letters that a queue has given up and that were not brought back, the oldest of each
-//! partition first.
+//! Lists a queue's dead letters that have not been redriven, oldest first within each partition.
 
 use super::choice::{fits, from, own};
 use super::{Source, told};
@@ -21,7 +20,7 @@ use tidelog_groups::reader::Reach;
 use tokio::time::Instant;
 
 const ROWS: u64 = 50;
-/// Letters that do not fit are passed over for so long; then the page says where it goes on.
+/// The time spent skipping non-matching dead letters before the page offers a link to continue.
 const LOOK_LIMIT: Duration = Duration::from_secs(3);
 
 pub fn routes() -> Router<Arc<Console>> {
@@ -31,9 +30,9 @@ pub fn routes() -> Router<Arc<Console>> {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub struct Which {
-    /// Part of the reason.
+    /// A substring of the reason.
     reason: String,
-    /// `PARTITION:OFFSET` of the first letter to look at.
+    /// `PARTITION:OFFSET` of the first dead letter to scan.
     from: String,
 }
 
@@ -58,25 +57,25 @@ impl Row {
     }
 }
 
-/// What is found of them.
+/// One page of matching dead letters.
 #[derive(Default)]
 pub struct Found {
     pub rows: Vec<Row>,
-    /// Where the next page begins.
+    /// The position where the next page starts.
     pub rest: Option<String>,
 }
 
-/// What `letters.html` shows.
+/// The data for `letters.html`.
 pub struct List {
     pub source: Source,
     pub reason: String,
     pub found: Found,
-    /// The topic is not there, or cannot be read.
+    /// Set if the topic does not exist or cannot be read.
     pub refusal: Option<String>,
 }
 
 impl List {
-    /// The address of the next page.
+    /// The URL of the next page.
     pub fn next(&self) -> Option<String> {
         let rest = self.found.rest.as_ref()?;
         let reason = encoded(&self.reason);

@@ -1,6 +1,6 @@
-//! Dead letters: what a queue has given up, or what the Rust client's `DeadLetters` has put aside in
-//! a topic. [`list`] and [`of_topic`] show those that were not brought back, [`back`] brings them
-//! back; [`choice`] says which are meant.
+//! Dead letters, written by a queue or by the Rust client's `DeadLetters`. [`list`] and
+//! [`of_topic`] show those that have not been redriven, [`back`] redrives them, and [`choice`]
+//! selects them.
 
 mod back;
 mod choice;
@@ -24,19 +24,19 @@ pub fn routes() -> Router<Arc<Console>> {
         .merge(back::routes())
 }
 
-/// Where letters are, and whose are meant.
+/// The dead-letter topic, and the queue to filter by.
 pub struct Source {
-    /// None when the queue keeps none.
+    /// `None` if the queue has no dead-letter topic.
     pub topic: Option<String>,
-    /// None: those of the topic, whoever put them there.
+    /// `None` selects all dead letters in the topic.
     pub queue: Option<String>,
-    /// Of the page that lists them.
+    /// The URL of the page that lists them.
     pub address: String,
 }
 
 impl Source {
     /// # Errors
-    /// When the queue does not tell where its letters are.
+    /// Fails if the queue's dead-letter topic cannot be looked up.
     pub async fn of_queue(visit: &Visit, queue: &About) -> Result<Source> {
         let admin = visit.admin().await?;
         Ok(Source {
@@ -68,10 +68,10 @@ impl Source {
     }
 }
 
-/// Why letters cannot be read or brought back.
+/// The message for a failure to read or redrive dead letters.
 fn told(error: &Error) -> String {
     let more = match error {
-        Error::Scattered => "; choose all of them, or those with a reason in common",
+        Error::Scattered => "; select all of them, or those with a common reason",
         _ => "",
     };
     format!("{error}{more}.")

@@ -1,4 +1,4 @@
-//! The letters of a topic, whoever has put them there.
+//! The dead letters in a topic, from any source.
 
 use super::Source;
 use super::list::{List, Which, list};
