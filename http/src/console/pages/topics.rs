@@ -1,4 +1,4 @@
-//! All topics, a page of them at a time.
+//! The paginated list of topics.
 
 use super::topic::{Held, may_create};
 use crate::console::amounts::counted;
@@ -19,11 +19,11 @@ use tidelog_client::{ConfigResource, Operation, ResourceKind};
 use tokio::time::timeout;
 
 const ROWS: usize = 50;
-/// The page does not wait longer for figures.
+/// The page waits at most this long for statistics.
 const FIGURES_LIMIT: Duration = Duration::from_secs(1);
-/// The same when the figures of all topics are needed to sort them.
+/// The timeout when sorting needs the statistics of all topics.
 const SORT_LIMIT: Duration = Duration::from_secs(5);
-/// The values of `sort`, beside the default order by name.
+/// The values of `sort` other than the default order by name.
 const BY_PARTITIONS: &str = "partitions";
 const BY_RECORDS: &str = "records";
 const BY_SIZE: &str = "size";
@@ -35,13 +35,13 @@ pub fn routes() -> Router<Arc<Console>> {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Which {
-    /// Part of the name.
+    /// A substring of the name.
     find: String,
     /// By name, or by a column with the largest value first.
     sort: String,
-    /// `shown`, or they are left out.
+    /// `shown` includes internal topics.
     internal: String,
-    /// From 1.
+    /// The page number, from 1.
     page: Option<usize>,
 }
 
@@ -54,7 +54,7 @@ impl Which {
         ![BY_PARTITIONS, BY_RECORDS, BY_SIZE].contains(&&*self.sort)
     }
 
-    /// The figure to sort by, if the brokers must be asked for it.
+    /// The statistic to sort by, if it must be fetched from the brokers.
     fn figure(&self) -> Option<fn(&Held) -> Option<i64>> {
         match &*self.sort {
             BY_RECORDS => Some(|held| held.records),
@@ -63,7 +63,7 @@ impl Which {
         }
     }
 
-    /// The address of the same list in another order, or with other topics.
+    /// The URL of this list with another sort order or visibility of internal topics.
     fn with(&self, sort: &str, internal: bool) -> String {
         let mut address = format!("/ui/topics?find={}", encoded(&self.find));
         if !sort.is_empty() {
@@ -75,7 +75,7 @@ impl Which {
         address
     }
 
-    /// Those that are asked for, in order; and how many internal ones are left out.
+    /// The matching topics in order, and the number of hidden internal topics.
     fn choose(&self, mut topics: Vec<Listed>) -> (Vec<Listed>, usize) {
         let find = self.find.trim().to_lowercase();
         topics.retain(|topic| find.is_empty() || topic.name.to_lowercase().contains(&find));
@@ -100,22 +100,22 @@ struct Row {
 struct Page {
     frame: Frame,
     which: Which,
-    /// Address of the list's other pages, up to their number.
+    /// The URL prefix for pagination links.
     base: String,
     rows: Vec<Row>,
-    /// Whether sizes are told to whoever looks.
+    /// Whether the user may see sizes.
     has_sizes: bool,
     may_create: bool,
     found: usize,
     hidden: usize,
-    /// Topics that are listed last because the figure to sort by is unknown.
+    /// The number of topics listed last because their sort key is unknown.
     unsorted: usize,
     page: usize,
     pages: usize,
 }
 
 impl Page {
-    /// Whether the brokers owe the page something.
+    /// Whether some statistics were not reported in time.
     fn lacks_figures(&self) -> bool {
         let mut held = self.rows.iter().map(|row| &row.held);
         held.any(|held| held.records.is_none() || self.has_sizes && held.bytes.is_none())
@@ -158,12 +158,13 @@ async fn list(visit: Visit, Query(which): Query<Which>) -> Result<Response> {
     render(&visit, &page)
 }
 
-/// What does not come in time is not there; the list is.
+/// Adds statistics to the rows. Topics are listed even if their statistics time out.
 async fn with_figures(visit: &Visit, topics: Vec<Listed>, limit: Duration) -> Vec<Row> {
     let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
     let asked = async {
         let admin = visit.admin().await.ok()?;
-        // The client keeps refreshing topics that it was asked for by name.
+        // The client keeps refreshing the metadata of topics requested by name, so request only a
+        // few that way.
         let known = if names.len() <= ROWS {
             admin.existing_topics(&names).await.ok()?
         } else {
@@ -207,7 +208,7 @@ async fn mark_compacted(visit: &Visit, rows: &mut [Row]) {
         let policy = policy.and_then(|policy| policy.value);
         row.is_compacted = policy.is_some_and(|policy| policy.contains("compact"));
     });
-    // The list is more important than its tags.
+    // On a timeout, show the list without these tags.
     let _ = timeout(FIGURES_LIMIT, join_all(each.collect::<Vec<_>>())).await;
 }
 

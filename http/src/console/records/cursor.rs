@@ -1,30 +1,30 @@
-//! One partition, read from one end to the other, in either direction.
+//! Reads one partition from end to end, in either direction.
 //!
-//! Brokers only read onwards. So the way back goes by windows that end where the one before began;
-//! how many offsets fit into one is learnt from what was read.
+//! Brokers only read forward, so reading backward uses windows that each end where the previous one
+//! began. The window size adapts to the records read so far.
 
 use super::Found;
 use std::ops::Range;
 use tidelog_client::{ConsumerRecord, Excerpt};
 
-/// Which way time goes for who reads.
+/// The direction of reading.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Way {
-    /// The newest first.
+    /// Newest first.
     Back,
-    /// The oldest first.
+    /// Oldest first.
     On,
 }
 
-/// How much to read at once.
+/// The limits of one read.
 #[derive(Debug, Clone, Copy)]
 pub struct Step {
-    /// More only where a single batch has more.
+    /// Exceeded only by a single larger batch.
     pub bytes: usize,
     pub offsets: i64,
 }
 
-/// What a record takes beside its key and value.
+/// The approximate overhead of a record beyond its key and value.
 const RECORD_BYTES: usize = 16;
 
 #[derive(Debug)]
@@ -32,9 +32,9 @@ pub struct Cursor {
     way: Way,
     step: Step,
     left: Range<i64>,
-    /// Offsets of the next window on the way back.
+    /// The number of offsets in the next backward window.
     window: i64,
-    /// There are records right before this offset, more than were read at once.
+    /// An offset at which an earlier read stopped for size, so records are known to precede it.
     floor: Option<i64>,
 }
 
@@ -45,7 +45,7 @@ impl Cursor {
             way,
             step,
             left: offsets,
-            // The last batch says how large records are.
+            // Start with the last batch, which shows how large records are.
             window: 1,
             floor: None,
         }
@@ -55,30 +55,31 @@ impl Cursor {
         self.left.is_empty()
     }
 
-    /// The offsets that are not read yet.
+    /// The offsets that have not been read yet.
     pub fn left(&self) -> Range<i64> {
         self.left.clone()
     }
 
-    /// From where to read next.
+    /// The offset to read from next.
     pub fn from(&self) -> i64 {
         match self.way {
             Way::On => self.left.start,
             Way::Back => {
                 let end = self.left.end;
                 let begin = self.left.start.max(end - self.window);
-                // Between those records and the end may be a gap: halving finds its beginning.
+                // There may be a gap between those records and the end; bisect to find where it
+                // starts.
                 let floor = self.floor.filter(|floor| begin < *floor);
                 floor.map_or(begin, |floor| floor + (end - floor) / 2)
             }
         }
     }
 
-    /// Takes what was read from there on, and returns its records in the order of the way. There
-    /// may be none although more are left.
+    /// Consumes the result of a read and returns its records in reading order. The result may be
+    /// empty even though more remain.
     pub fn take(&mut self, excerpt: Excerpt) -> Vec<Found> {
         let from = self.from();
-        // What is behind it may be part of a transaction that is still open.
+        // Records past the end offset may belong to an open transaction.
         self.left.end = self.left.end.min(excerpt.end_offset.max(self.left.start));
         let reached = match excerpt.batches.is_empty() {
             true => i64::MAX,
@@ -109,7 +110,7 @@ impl Cursor {
         }
     }
 
-    /// Chooses the next window by the records of the last one.
+    /// Sizes the next window from the records of the last one.
     fn learn(&mut self, read: &Range<i64>, found: &[Found]) {
         if found.is_empty() {
             if self.floor.is_some_and(|floor| floor >= self.left.end) {
@@ -123,13 +124,13 @@ impl Cursor {
         self.floor = None;
         let bytes: usize = found.iter().map(|found| size(&found.record)).sum();
         let per_offset = (bytes as i64 / (read.end - read.start)).max(1);
-        // Half of what fits, as records differ.
+        // Use half of what would fit, because record sizes vary.
         let fitting = self.step.bytes as i64 / 2 / per_offset;
         self.window = fitting.clamp(1, self.step.offsets);
     }
 }
 
-/// Bytes of a record, about.
+/// The approximate size of a record in bytes.
 pub fn size(record: &ConsumerRecord) -> usize {
     let bytes = |bytes: &Option<bytes::Bytes>| bytes.as_ref().map_or(0, |bytes| bytes.len());
     let headers = record.headers.iter();
@@ -165,7 +166,7 @@ mod tests {
             ..ProptestConfig::default()
         })]
 
-        /// Whatever the sizes of batches and the gaps between them: each record once, in order.
+        /// Each record is read once and in order, for any batch sizes and gaps.
         #[test]
         fn both_ways_find_each_record_once(
             batches in proptest::collection::vec((0i64..2_000, 1usize..20, 0usize..300), 0..30),
@@ -194,7 +195,7 @@ mod tests {
                     let found = cursor.take(model.read(cursor.from(), bytes));
                     read.extend(found.iter().map(|found| found.record.offset));
                     reads += 1;
-                    prop_assert!(reads < 3_000, "it does not end: {cursor:?}");
+                    prop_assert!(reads < 3_000, "the cursor does not terminate: {cursor:?}");
                 }
                 if way == Way::Back {
                     read.reverse();
@@ -217,7 +218,7 @@ mod tests {
         let mut cursor = Cursor::new(Way::Back, step, 0..10_000);
         let read = [(), ()].map(|()| cursor.take(model.read(cursor.from(), step.bytes)).len());
         assert_eq!(read, [1, 50]);
-        // A gap of many millions is crossed soon.
+        // A huge gap is crossed in few reads.
         model.skip(1 << 40);
         model.write(&[vec![b'x'; 100]]);
         let mut cursor = Cursor::new(Way::Back, step, 0..model.end());

@@ -1,5 +1,5 @@
-//! What is looked for in records: a text, a pattern, or a value at a place in JSON. None of them can
-//! do anything but find, and none takes longer than the record is long.
+//! Search filters for records: text, a regular expression or a JSON condition. Filters have no side
+//! effects and run in time linear in the record's size.
 
 use super::Found;
 use super::path::Path;
@@ -8,14 +8,14 @@ use regex::bytes::{Regex, RegexBuilder};
 use serde::Deserialize;
 use std::ops::Range;
 
-/// Bytes of a pattern when it is compiled; those for its work are as many at most.
+/// Maximum size of a compiled pattern, and of its matching cache.
 const PATTERN_BYTES_MAX: usize = 1 << 20;
 
-/// How the text of a search is meant.
+/// How the search text is interpreted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
-    /// As it stands, whatever the case of its letters.
+    /// Literal text, ignoring case.
     #[default]
     Text,
     /// A regular expression.
@@ -25,7 +25,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// Kind, word in addresses, word on pages.
+    /// Each kind with its URL value and label.
     pub const ALL: [(Kind, &'static str, &'static str); 3] = [
         (Kind::Text, "text", "Text"),
         (Kind::Pattern, "pattern", "Regular expression"),
@@ -54,20 +54,20 @@ pub struct Filter {
     pub in_headers: bool,
 }
 
-/// Where it was found, with what is around it.
+/// The part of a record that matched, with surrounding text.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Hit {
     Key(Shown),
     Value(Shown),
-    /// The header's name.
+    /// The header's name and value.
     Header(String, Shown),
 }
 
 impl Filter {
-    /// One for all parts of records.
+    /// Creates a filter over keys, values and headers.
     ///
     /// # Errors
-    /// When the text does not have the form of its kind, in words.
+    /// Returns a message if the text is not valid for its kind.
     pub fn new(kind: Kind, text: &str) -> Result<Filter, String> {
         let pattern = |pattern: &str, any_case| {
             let built = RegexBuilder::new(pattern)
@@ -77,9 +77,9 @@ impl Filter {
                 .build();
             built.map_err(|error| match error {
                 regex::Error::CompiledTooBig(_) => {
-                    "the regular expression is too large: write fewer or smaller repetitions".into()
+                    "the regular expression is too large: use fewer or smaller repetitions".into()
                 }
-                error => format!("the regular expression cannot be read: {error}"),
+                error => format!("the regular expression is invalid: {error}"),
             })
         };
         let sought = match kind {
@@ -95,7 +95,7 @@ impl Filter {
         })
     }
 
-    /// The first place where a record has it.
+    /// The first match in a record.
     pub fn find(&self, found: &Found) -> Option<Hit> {
         let record = &found.record;
         let key = record.key.as_ref().filter(|_| self.in_keys);
@@ -138,7 +138,7 @@ impl Filter {
                     pattern.is_match(displayed.as_bytes()).then_some(0..0)
                 })
             }
-            // It may be anywhere: its beginning is shown.
+            // The match position is unknown, so show the start of the value.
             Sought::Value(path) => path.is_in(without_schema_id(bytes)).then_some(0..0),
         }
     }
@@ -211,7 +211,7 @@ mod tests {
     fn patterns_that_would_take_much_memory_are_refused() {
         let reason = Filter::new(Kind::Pattern, r"(\w{200}){200}").expect_err("too large");
         assert!(reason.contains("too large"), "{reason}");
-        let reason = Filter::new(Kind::Pattern, "(").expect_err("no pattern");
-        assert!(reason.contains("cannot be read"), "{reason}");
+        let reason = Filter::new(Kind::Pattern, "(").expect_err("invalid pattern");
+        assert!(reason.contains("is invalid"), "{reason}");
     }
 }

@@ -1,7 +1,7 @@
-//! JSON with a line for each value. It is laid out as it was written: numbers keep all their
-//! digits, names their order, and a text that is cut is laid out as far as it goes.
+//! Pretty-prints JSON without parsing it: numbers keep all their digits, keys keep their order, and
+//! truncated text is formatted as far as it goes.
 
-/// Values that lie deeper are no further to the right: a text must not grow with its square.
+/// Indentation stops at this depth, so that the output does not grow quadratically.
 const DEPTH_MAX: usize = 32;
 
 pub fn indented(text: &str) -> String {
@@ -70,7 +70,7 @@ mod tests {
   "n": []
 }"#;
         assert_eq!(indented(text), expected);
-        // A text that was cut.
+        // Truncated text.
         assert_eq!(indented(r#"{"a":"b"#), "{\n  \"a\": \"b");
     }
 

@@ -1,8 +1,8 @@
-//! Records of a topic, for people.
+//! Reads and formats a topic's records for display.
 //!
-//! [`spans`] finds out which offsets are meant, [`cursor`] reads one partition in either direction,
-//! [`walk`] joins all of them to pages, and [`search`] goes through them with a [`filter`]. What
-//! comes of it is made text by [`shown`], and lines of lists by [`row`].
+//! [`spans`] resolves offset ranges, [`cursor`] reads one partition in either direction, [`walk`]
+//! merges partitions into pages, and [`search`] scans them with a [`filter`]. [`shown`] renders
+//! keys and values as text, and [`row`] builds list rows.
 
 mod condition;
 pub mod cursor;
@@ -19,12 +19,12 @@ pub mod walk;
 
 use tidelog_client::{Compression, ConsumerRecord};
 
-/// A record, with what is known of its batch.
+/// A record with metadata from its batch.
 #[derive(Debug, Clone)]
 pub struct Found {
     pub record: ConsumerRecord,
-    /// None where it is not known here.
+    /// `None` if unknown.
     pub compression: Option<Compression>,
-    /// Its time is when the broker got it.
+    /// Whether its timestamp is the log append time.
     pub has_append_time: bool,
 }

@@ -1,4 +1,4 @@
-//! A partition in memory, for tests: batches with gaps between them, read as brokers read.
+//! An in-memory partition for tests: batches with gaps between them, read as a broker would.
 
 use super::walk::{Log, Read};
 use futures_util::FutureExt as _;
@@ -10,7 +10,7 @@ use tidelog_client::{ConsumerRecord, Error, ErrorCode, Excerpt, StoredBatch};
 pub struct Model {
     batches: Vec<(i64, Vec<ConsumerRecord>)>,
     end: i64,
-    /// The end for who reads committed records.
+    /// The last stable offset.
     pub stable: i64,
 }
 
@@ -19,18 +19,18 @@ impl Model {
         self.end
     }
 
-    /// Offsets of which nothing is left.
+    /// Leaves a gap of this many offsets.
     pub fn skip(&mut self, offsets: i64) {
         self.end += offsets;
     }
 
-    /// Writes a batch of records with these values; the time of each is its offset.
+    /// Writes a batch of records with these values; each record's timestamp is its offset.
     pub fn write(&mut self, values: &[Vec<u8>]) {
         let first = self.end;
         self.write_at(first, values);
     }
 
-    /// As [`Model::write`], with the time of the first.
+    /// Like [`Model::write`], with the timestamp of the first record.
     pub fn write_at(&mut self, time_ms: i64, values: &[Vec<u8>]) {
         let base = self.end;
         let records = values.iter().zip(0..).map(|(value, place)| ConsumerRecord {
@@ -83,7 +83,7 @@ impl Model {
     }
 }
 
-/// A topic of such partitions. Those that are missing have no leader.
+/// A topic of such partitions. Missing partitions have no leader.
 impl Log for BTreeMap<i32, Model> {
     fn read<'a>(
         &'a self,

@@ -1,5 +1,5 @@
-//! A place in JSON, such as `user.id` or `items[0].price`, and whether a value is there. The text is
-//! read once from its beginning to its end, and nothing but what lies at the place is kept.
+//! JSON paths such as `user.id` or `items[0].price`, with a condition on the value there. The text
+//! is parsed in one streaming pass, and only the value at the path is kept.
 
 use super::condition::Condition;
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
@@ -10,11 +10,11 @@ use std::fmt;
 enum Step {
     Name(String),
     Place(usize),
-    /// `*`: any name or place.
+    /// `*`: any key or index.
     Any,
 }
 
-/// A place and the value that is looked for there.
+/// A path and the condition on its value.
 #[derive(Debug, Clone)]
 pub struct Path {
     steps: Vec<Step>,
@@ -25,7 +25,7 @@ impl Path {
     /// Parses a comparison such as `user.id = 17`. Quotes around a plain value are optional.
     ///
     /// # Errors
-    /// When it has another form, in words.
+    /// Returns a message with examples if the text has another form.
     pub fn parse(text: &str) -> Result<Path, String> {
         let wrong = || {
             format!(
@@ -56,7 +56,7 @@ impl Path {
         }
     }
 
-    /// Whether `json` has the value there. What is no JSON has not.
+    /// Whether `json` has a matching value at the path. Invalid JSON never matches.
     pub fn is_in(&self, json: &[u8]) -> bool {
         let here = Here {
             steps: &self.steps,

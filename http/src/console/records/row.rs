@@ -1,4 +1,4 @@
-//! A record as a line of a list.
+//! A record as a row of a list.
 
 use super::Found;
 use super::filter::Hit;
@@ -6,7 +6,7 @@ use super::shown::{Form, Part, Shown, short};
 use crate::console::amounts::size;
 use crate::console::time::Moment;
 
-/// How keys and values are read.
+/// The display formats of keys and values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Forms {
     pub keys: Form,
@@ -17,12 +17,12 @@ pub struct Forms {
 pub struct Row {
     pub partition: i32,
     pub offset: i64,
-    /// None where it has none, as the oldest formats.
+    /// `None` if the record has no timestamp, as in the oldest formats.
     pub time: Option<Moment>,
     pub key: Option<Shown>,
-    /// None is a tombstone.
+    /// `None` for a tombstone.
     pub value: Option<Shown>,
-    /// The one that a search has found something in.
+    /// The header that a search matched.
     pub header: Option<(String, Shown)>,
 }
 
@@ -43,7 +43,7 @@ impl Row {
         }
     }
 
-    /// With what a search has found in it.
+    /// A row with a search match highlighted.
     pub fn of_hit(found: &Found, hit: Hit) -> Row {
         let row = Row::of(found, Forms::default());
         match hit {
@@ -62,7 +62,7 @@ impl Row {
         }
     }
 
-    /// What the value was taken for, and how large it is.
+    /// The detected format and size of the value.
     pub fn kind(&self) -> String {
         match &self.value {
             Some(value) => format!("{}, {}", value.form, size(value.bytes)),

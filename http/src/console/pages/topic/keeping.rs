@@ -1,4 +1,4 @@
-//! How long records stay: what three settings mean together, and what a change of them deletes.
+//! Record retention: what three settings mean together, and which records a change to them deletes.
 
 use super::About;
 use super::held::records;
@@ -21,7 +21,7 @@ pub struct Keeping {
 }
 
 impl Keeping {
-    /// By the settings' names.
+    /// Reads the settings through a lookup by name.
     pub fn of<'a>(value: impl Fn(&str) -> Option<&'a str>) -> Keeping {
         let policies = || value(POLICY).unwrap_or_default().split(',').map(str::trim);
         let limit = |name| {
@@ -41,10 +41,10 @@ impl Keeping {
         [POLICY, TIME, SIZE].contains(&setting)
     }
 
-    /// What becomes of the topic's records.
+    /// Describes how long the topic keeps its records.
     pub fn in_words(&self) -> String {
-        let compacted = "Of records with the same key only the latest stays, and records without a \
-                         key are refused.";
+        let compacted =
+            "Only the latest record of each key is kept, and records without a key are rejected.";
         let deleted = match (self.deletes, self.ms, self.bytes) {
             (false, ..) | (_, None, None) => None,
             (_, Some(ms), None) => Some(format!("{} after they were written", duration(ms))),
@@ -59,17 +59,17 @@ impl Keeping {
             )),
         };
         match (self.compacts, deleted) {
-            (false, None) => "Records are kept for ever.".to_owned(),
+            (false, None) => "Records are kept forever.".to_owned(),
             (false, Some(when)) => format!("Records are deleted {when}."),
             (true, None) => compacted.to_owned(),
             (true, Some(when)) => format!("{compacted} All are deleted {when}."),
         }
     }
 
-    /// What records these rules delete that `before` has kept, in words. None where there are none.
+    /// Describes the records that this policy deletes but `before` kept; `None` if there are none.
     ///
     /// # Errors
-    /// When the topic's leaders do not say.
+    /// Fails if the offsets cannot be fetched from the partition leaders.
     pub async fn losses(
         &self,
         before: &Keeping,
@@ -92,14 +92,15 @@ impl Keeping {
         if begins_to_compact && held > 0 {
             let number = count(held);
             losses.push(format!(
-                "of the {number} records those will be deleted whose key has a later one"
+                "of the {number} records, those with a later record of the same key will be \
+                 deleted"
             ));
         }
         let untold = topic.untold();
         if untold > 0 && (sooner.is_some() || smaller.is_some() || begins_to_compact) {
             let partitions = counted(untold, "partition");
             losses.push(format!(
-                "records may go from {partitions} whose leaders do not say just now what is there"
+                "records may be deleted from {partitions} whose leaders are not responding"
             ));
         }
         Ok((!losses.is_empty()).then(|| losses.join("; ")))
@@ -114,7 +115,7 @@ impl Keeping {
     }
 }
 
-/// Records that are older than that, in words.
+/// Describes the records older than `ms`.
 async fn too_old(visit: &Visit, topic: &About, ms: i64) -> Result<Option<String>> {
     let time = StartPosition::Timestamp((now_ms() - ms).max(0));
     let places = topic.contents.keys();
@@ -136,7 +137,7 @@ async fn too_old(visit: &Visit, topic: &About, ms: i64) -> Result<Option<String>
     Ok((older > 0).then(told))
 }
 
-/// Partitions that are larger than that, in words.
+/// Describes the partitions larger than `bytes`.
 fn too_large(topic: &About, bytes: i64) -> Option<String> {
     let sizes = || topic.contents.values().map(|held| held.bytes);
     let limit = size(bytes);
@@ -174,8 +175,8 @@ mod tests {
                 "-1",
                 "deleted 7 days after they were written.",
             ),
-            ("delete", "-1", "-1", "kept for ever"),
-            ("", "604800000", "1073741824", "kept for ever"),
+            ("delete", "-1", "-1", "kept forever"),
+            ("", "604800000", "1073741824", "kept forever"),
             (
                 "delete",
                 "-1",
@@ -192,7 +193,7 @@ mod tests {
                 "compact",
                 "604800000",
                 "-1",
-                "records without a key are refused.",
+                "records without a key are rejected.",
             ),
             (
                 "compact,delete",

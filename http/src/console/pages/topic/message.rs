@@ -1,4 +1,4 @@
-//! One message: all that is known of it. What is too long for a page is there by download.
+//! The details of one message. Keys and values too long for the page can be downloaded.
 
 use super::messages::Rights;
 use super::{About, Tab};
@@ -38,7 +38,7 @@ pub struct Place {
 struct Look {
     keys: Form,
     values: Form,
-    /// `before` or `after`: the next message on that side is meant.
+    /// `before` or `after`: show the neighbouring message on that side.
     side: String,
 }
 
@@ -56,7 +56,7 @@ struct Page {
     compression: Option<&'static str>,
     key: Option<Shown>,
     value: Option<Shown>,
-    /// Without a value where it is null.
+    /// A null header value is `None`.
     headers: Vec<(String, Option<Shown>)>,
 }
 
@@ -66,7 +66,7 @@ impl Page {
     }
 }
 
-/// The address of a message's page.
+/// The URL of a message's page.
 pub fn address(topic: &str, partition: i32, offset: i64) -> String {
     let topic = super::address(topic);
     format!("{topic}/message?partition={partition}&offset={offset}")
@@ -75,7 +75,7 @@ pub fn address(topic: &str, partition: i32, offset: i64) -> String {
 /// The message at an offset.
 ///
 /// # Errors
-/// When there is none, or it cannot be read.
+/// Fails if it does not exist or cannot be read.
 pub async fn find(visit: &Visit, topic: &str, place: &Place) -> Result<Found> {
     let span = place.offset..place.offset.saturating_add(1);
     let spans = Spans::from([(place.partition, span)]);
@@ -83,8 +83,8 @@ pub async fn find(visit: &Visit, topic: &str, place: &Place) -> Result<Found> {
     found.ok_or_else(|| {
         let (offset, partition) = (place.offset, place.partition);
         let what = format!(
-            "message at offset {offset} of partition {partition}: it was deleted or compacted away, \
-             belongs to a transaction that was not committed, or is still to come"
+            "message at offset {offset} of partition {partition}: it was deleted or compacted \
+             away, belongs to an uncommitted transaction, or has not been written yet"
         );
         Trouble::Missing(what)
     })
@@ -117,7 +117,7 @@ async fn show(
     let headers = record.headers.iter().map(|header| {
         let value = header.value.as_ref();
         let value = value.map(|value| match long(value, Part::Value, Form::Text) {
-            // Stack traces of many lines are headers, too.
+            // Headers may hold multi-line text, such as stack traces.
             lines if lines.text.contains('\n') => lines,
             _ => short(value, Part::Value, Form::Auto),
         });
@@ -135,8 +135,8 @@ async fn show(
         },
         time: (record.timestamp_ms >= 0).then(|| Moment::of_ms(record.timestamp_ms)),
         time_kind: match found.has_append_time {
-            true => "when the broker got it",
-            false => "as its producer said",
+            true => "log append time",
+            false => "create time",
         },
         time_ms: record.timestamp_ms,
         compression: found.compression.map(|codec| codec.name()),
@@ -148,7 +148,7 @@ async fn show(
     render(&visit, &page)
 }
 
-/// Leads to the next message of the partition on one side of an offset: there may be gaps.
+/// Redirects to the partition's previous or next message; offsets may have gaps.
 async fn beside(visit: &Visit, topic: &About, place: &Place, side: &str) -> Result<Response> {
     let admin = visit.admin().await?;
     let partition = place.partition;
@@ -175,7 +175,7 @@ async fn beside(visit: &Visit, topic: &About, place: &Place, side: &str) -> Resu
     })
 }
 
-/// The bytes of a key or a value, as they are.
+/// Downloads the raw bytes of a key or value.
 async fn download(
     visit: Visit,
     Path((name, part)): Path<(String, String)>,
@@ -188,7 +188,7 @@ async fn download(
         _ => None,
     };
     let bytes = bytes.ok_or_else(|| Trouble::Missing(format!("{part} of this message")))?;
-    // Names of topics have letters, digits, dots and dashes only; who asks may write others.
+    // Valid topic names are safe in a file name, but the request may contain any characters.
     let file = format!(
         "{}-{}-{}.{part}",
         encoded(&name),

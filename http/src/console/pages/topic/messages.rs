@@ -1,4 +1,4 @@
-//! The messages of a topic: the newest of all partitions, or those from a place on.
+//! The messages of a topic: the newest across all partitions, or those from a position on.
 
 use super::{About, Tab};
 use crate::console::records::cursor::Way;
@@ -27,18 +27,18 @@ pub fn routes() -> Router<Arc<Console>> {
 #[derive(Deserialize, Default)]
 #[serde(default)]
 struct Which {
-    /// Empty: all.
+    /// Empty for all partitions.
     partition: String,
-    /// A place as people write it: the oldest message comes first then.
+    /// A start position in input syntax. If set, the oldest message is listed first.
     from: String,
-    /// Marks of another page; of the two one is empty.
+    /// Pagination offsets from another page; at most one of the two is set.
     before: String,
     after: String,
     keys: Form,
     values: Form,
 }
 
-/// Which messages a person may read, and may write.
+/// The user's permissions to read and write a topic's messages.
 pub struct Rights {
     pub read: bool,
     pub write: bool,
@@ -65,17 +65,17 @@ struct Page {
     rights: Rights,
     which: Which,
     rows: Vec<Row>,
-    /// Addresses of the pages beside this one.
+    /// The URLs of the adjacent pages.
     newer: Option<String>,
     older: Option<String>,
-    /// What cannot be read, in words.
+    /// Messages about partitions that cannot be read.
     failed: Vec<String>,
-    /// Nothing at all is in the topic.
+    /// Whether the topic has no messages at all.
     is_empty: bool,
 }
 
 impl Which {
-    /// `None` for all of them.
+    /// `None` for all partitions.
     fn partition(&self) -> Result<Option<i32>> {
         one_partition(&self.partition)
     }
@@ -91,12 +91,12 @@ impl Which {
         !self.partition.is_empty() || !self.from.is_empty() || self.forms() != Forms::default()
     }
 
-    /// Whether the oldest message stands first.
+    /// Whether a start position is set, so that the oldest message is listed first.
     fn begins_at_place(&self) -> bool {
         !self.from.trim().is_empty()
     }
 
-    /// The address of these messages, up to the marks.
+    /// The URL of this listing, without pagination offsets.
     fn address(&self, topic: &About) -> String {
         format!(
             "{}?partition={}&from={}&keys={}&values={}",
@@ -109,27 +109,29 @@ impl Which {
     }
 }
 
-/// The partition that somebody has typed; `None` for all.
+/// Parses a partition field; `None` for all partitions.
 ///
 /// # Errors
-/// When it is no number.
+/// Fails if the text is not a number.
 pub fn one_partition(text: &str) -> Result<Option<i32>> {
     match text.trim() {
         "" => Ok(None),
         number => number.parse().map(Some).map_err(|_| {
-            let reason =
-                format!("“{number}” is no partition: write its number, or nothing for all");
+            let reason = format!(
+                "“{number}” is not a partition: enter its number, or leave the field empty \
+                     for all"
+            );
             Trouble::Refused(reason)
         }),
     }
 }
 
-/// What cannot be read, in words: one line where it is the same for all.
+/// Describes read errors, with one line for all partitions that share an error.
 pub fn told(failed: &[(i32, Error)]) -> Vec<String> {
     let mut reasons: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (partition, error) in failed {
         let reason = match error {
-            Error::NoLeader { .. } => "it has no leader at the moment".to_owned(),
+            Error::NoLeader { .. } => "no leader is available".to_owned(),
             error => error.to_string(),
         };
         let partitions = reasons.entry(reason).or_default();
@@ -146,7 +148,7 @@ pub fn told(failed: &[(i32, Error)]) -> Vec<String> {
     lines.collect()
 }
 
-/// Those of the topic's partitions whose leaders do not even say what they have.
+/// Describes the partitions whose leaders did not report their offsets.
 pub fn silent(topic: &TopicInfo, all: &Spans, partition: Option<i32>) -> Option<String> {
     let wanted = topic.partitions.iter().map(|p| p.index);
     let wanted = wanted.filter(|index| partition.is_none_or(|partition| partition == *index));
@@ -159,7 +161,7 @@ pub fn silent(topic: &TopicInfo, all: &Spans, partition: Option<i32>) -> Option<
     };
     let which = silent.join(", ");
     Some(format!(
-        "{word} {which} {verb} missing here: no leader answers. Try again in a moment."
+        "{word} {which} {verb} not shown, because no leader responded. Try again in a moment."
     ))
 }
 
@@ -202,7 +204,7 @@ async fn list(
         let mut read = walk::page(&log, &wanted, way, ROWS, |found| Row::of(found, forms)).await?;
         if way == Way::On && !which.begins_at_place() {
             if read.rows.len() < ROWS {
-                // These are the newest: the page has room for some before them.
+                // This is a partial page of the newest messages, so fill it with earlier ones.
                 (wanted, way) = (all.clone(), Way::Back);
                 continue;
             }
@@ -231,7 +233,7 @@ async fn list(
     render(&visit, &page)
 }
 
-/// Marks of what lies before and behind the offsets that a page has, where there is anything.
+/// The pagination offsets for older and newer messages, where there are any.
 fn beside(all: &Spans, covered: &Spans) -> [Option<String>; 2] {
     let lies = |is_there: fn(&std::ops::Range<i64>, &std::ops::Range<i64>) -> bool| {
         covered.iter().any(|(partition, covered)| {
@@ -272,7 +274,7 @@ mod tests {
             partition,
         };
         let failed: Vec<_> = [1, 4].map(|p| (p, lost(p))).into();
-        let expected = "Partitions 1, 4 cannot be read: it has no leader at the moment";
+        let expected = "Partitions 1, 4 cannot be read: no leader is available";
         assert_eq!(told(&failed), [expected]);
     }
 }

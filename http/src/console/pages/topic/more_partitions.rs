@@ -1,4 +1,4 @@
-//! More partitions for a topic.
+//! Adds partitions to a topic.
 
 use super::{About, Tab, address, said};
 use crate::console::amounts::counted;
@@ -18,7 +18,7 @@ pub fn routes() -> Router<Arc<Console>> {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Asked {
-    /// How many there are to be then.
+    /// The new total number of partitions.
     total: String,
 }
 
@@ -28,7 +28,7 @@ struct Page {
     frame: Frame,
     topic: About,
     total: String,
-    /// What is asked for, once it makes sense.
+    /// The requested total, once it is valid.
     planned: Option<i32>,
     refusal: Option<String>,
 }
@@ -57,14 +57,15 @@ async fn ask(
     render(&visit, &page)
 }
 
-/// A number of partitions that is larger than what there is.
+/// Parses a partition count, which must exceed the current one.
 fn read(total: &str, present: usize) -> Result<i32, String> {
     let number = total.trim().parse::<i32>();
-    let number = number.map_err(|_| format!("“{total}” is no number of partitions."))?;
+    let number = number.map_err(|_| format!("“{total}” is not a number of partitions."))?;
     match usize::try_from(number).is_ok_and(|number| number > present) {
         true => Ok(number),
         false => Err(format!(
-            "There are {present} already, and partitions cannot be taken away: give a larger number."
+            "The topic has {present} already, and partitions cannot be removed: enter a larger \
+             number."
         )),
     }
 }
@@ -80,7 +81,7 @@ async fn add(visit: Visit, Path(name): Path<String>, Form(asked): Form<Asked>) -
     Ok(match added {
         Ok(()) => {
             let partitions = counted(i64::from(total), "partition");
-            visit.done(&place, format!("{name} has {partitions}."))
+            visit.done(&place, format!("{name} now has {partitions}."))
         }
         Err(error) => visit.not_done(&place, said(&error)),
     })

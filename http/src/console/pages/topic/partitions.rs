@@ -1,4 +1,4 @@
-//! A topic's partitions: who has them, what they hold, where they move.
+//! A topic's partitions: their replicas, offsets, sizes and reassignments.
 
 use super::held::records;
 use super::{About, Tab};
@@ -28,26 +28,26 @@ pub fn routes() -> Router<Arc<Console>> {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Which {
-    /// `ill`: only those that are not as they should be.
+    /// `ill` lists only unhealthy partitions.
     only: String,
-    /// From 1.
+    /// The page number, from 1.
     page: Option<usize>,
 }
 
 struct Row<'a> {
     partition: &'a PartitionInfo,
-    /// First and next offset, records.
+    /// The start offset, end offset and record count.
     offsets: Option<(String, String, String)>,
     size: Option<String>,
-    /// From which brokers to which.
+    /// The source and target brokers of a reassignment.
     moves: Option<(String, String)>,
 }
 
-/// How many partitions are not as they should be.
+/// Counts of unhealthy partitions.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Ill {
     leaderless: usize,
-    /// They have a leader, and fewer replicas in sync than they should.
+    /// Partitions that have a leader but replicas out of sync.
     behind: usize,
 }
 
@@ -56,7 +56,7 @@ struct Ill {
 struct Page<'a> {
     frame: Frame,
     topic: &'a About,
-    /// What was written in the last hour, where it is one of the busiest.
+    /// Write traffic over the last hour; only available for the busiest topics.
     written: Vec<Chart>,
     rows: Vec<Row<'a>>,
     ill: Ill,
@@ -64,7 +64,7 @@ struct Page<'a> {
     has_sizes: bool,
     may_add: bool,
     may_delete_records: bool,
-    /// Address of the list's other pages, up to their number.
+    /// The URL prefix for pagination links.
     base: String,
     page: usize,
     pages: usize,
@@ -127,7 +127,7 @@ impl Ill {
 
 type Moves = BTreeMap<i32, Reassignment>;
 
-/// Who may not see moves is shown none.
+/// Empty if the user may not list reassignments.
 async fn moves(visit: &Visit, topic: &str, partitions: &[&PartitionInfo]) -> Moves {
     if !visit.may(Operation::Describe, (ResourceKind::Cluster, CLUSTER)) {
         return Moves::new();

@@ -1,4 +1,4 @@
-//! Writes a message, or one again that is there.
+//! Produces a new message, or resends an existing one.
 
 mod written;
 
@@ -16,9 +16,9 @@ use std::sync::Arc;
 use tidelog_client::{Producer, ProducerConfig, Record};
 use written::{Kind, Written};
 
-/// Of key, value and headers: brokers take requests of a mebibyte from each other.
+/// Maximum size of key, value and headers; brokers forward requests of at most one mebibyte.
 const BYTES_MAX: usize = 1_000_000;
-/// Of the form, where a byte has three characters at worst and some have more.
+/// Maximum size of the form, in which an encoded byte may take three characters or more.
 const FORM_BYTES_MAX: usize = 8 << 20;
 
 pub fn routes() -> Router<Arc<Console>> {
@@ -35,7 +35,7 @@ struct Page {
     written: Written,
 }
 
-/// A message that is to be sent again.
+/// The position of a message to resend.
 #[derive(Deserialize)]
 struct Again {
     partition: Option<i32>,
@@ -57,8 +57,8 @@ async fn ask(
             false => written = Written::of(&found.record),
             true => {
                 frame.notice = Some(bad(format!(
-                    "That message is too large for a form: download it, and send it by tidelog \
-                     produce {name}."
+                    "That message is too large for this form: download it and send it with \
+                     tidelog produce {name}."
                 )));
             }
         }
@@ -75,7 +75,7 @@ fn check(visit: &Visit, topic: &str) -> Result<()> {
     match Rights::of(visit, topic).write {
         true => Ok(()),
         false => Err(Trouble::Refused(
-            "You may not write to this topic.".to_owned(),
+            "You are not authorized to write to this topic.".to_owned(),
         )),
     }
 }
@@ -112,7 +112,7 @@ async fn produce(
         },
         Err(reason) => reason,
     };
-    // What was typed is not lost.
+    // Show the form again with its input preserved.
     let topic = About::of(&visit, &name, Tab::Messages).await?;
     let mut frame = visit.frame(Section::Topics, format!("Write to {name}"));
     frame.notice = Some(bad(format!("Nothing was written: {reason}")));
@@ -124,17 +124,21 @@ async fn produce(
     render(&visit, &page)
 }
 
-/// The record that is meant, or what is wrong with it.
+/// Builds the record from the form, or describes the invalid field.
 fn record(topic: &str, written: &Written) -> Result<Record, String> {
     let partition = one_partition(&written.partition).map_err(|_| {
         let partition = written.partition.trim();
-        format!("“{partition}” is no partition: write its number, or nothing to choose by key")
+        format!(
+            "“{partition}” is not a partition: enter its number, or leave the field empty to \
+             partition by key"
+        )
     })?;
     let (key, value) = (written.key()?, written.value()?);
     let bytes = bytes(&key, &value);
     if bytes > BYTES_MAX {
         return Err(format!(
-            "it has {bytes} bytes, and this form takes {BYTES_MAX}: use tidelog produce {topic}"
+            "the message has {bytes} bytes, but this form accepts at most {BYTES_MAX}: use \
+             tidelog produce {topic}"
         ));
     }
     Ok(Record {

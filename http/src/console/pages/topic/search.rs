@@ -1,5 +1,5 @@
-//! A search in the messages of a topic. What it finds is written to the page as it is found, and
-//! how far it is; closing the page ends it.
+//! Searches the messages of a topic. Hits and progress are streamed into the page; closing the page
+//! cancels the search.
 
 use super::messages::{Rights, one_partition, silent, told};
 use super::{About, Tab};
@@ -26,16 +26,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// At one broker.
+/// Maximum number of concurrent searches per broker.
 const SEARCHES_MAX: usize = 4;
 const BUDGET: Budget = Budget {
     time: Duration::from_secs(10),
     bytes: 256 << 20,
     hits: 100,
 };
-/// Between two lines that say how far it is.
+/// Minimum interval between progress updates.
 const TELL_EVERY: Duration = Duration::from_millis(400);
-/// Where the page is cut for what is found. No text of others can have it: that is escaped.
+/// The marker where hits are inserted into the page. User text cannot contain it, because that is
+/// escaped.
 const HITS: &str = "<!--hits-->";
 
 pub fn routes() -> Router<Arc<Console>> {
@@ -50,16 +51,16 @@ pub fn routes() -> Router<Arc<Console>> {
 struct Asked {
     find: String,
     kind: Kind,
-    /// Boxes that are ticked; where none is, all count.
+    /// Checkboxes for the parts to search; if none is checked, all are searched.
     keys: String,
     values: String,
     headers: String,
     partition: String,
     from: String,
     until: String,
-    /// `oldest`: that one first.
+    /// `oldest` searches from the oldest message.
     order: String,
-    /// Marks where another search has ended.
+    /// The offsets at which a previous search stopped.
     marks: String,
 }
 
@@ -92,7 +93,7 @@ impl Asked {
         Ok(filter)
     }
 
-    /// The address of this search, up to its marks.
+    /// The URL of this search, without resume offsets.
     fn address(&self, topic: &About) -> String {
         let text = [
             ("find", &self.find),
@@ -117,7 +118,7 @@ struct Page {
     frame: Frame,
     topic: About,
     asked: Asked,
-    /// Whether lines follow where [`HITS`] stands.
+    /// Whether results are streamed in at [`HITS`].
     is_running: bool,
 }
 
@@ -128,13 +129,13 @@ struct Hits<'a> {
     rows: Vec<Row>,
 }
 
-/// How far a search is, or what has come of it. Only the last one is seen.
+/// The progress or outcome of a search. Only the last one streamed is visible.
 #[derive(Template)]
 #[template(path = "topic_search_state.html")]
 struct State {
     text: String,
     failed: Vec<String>,
-    /// The address that goes on.
+    /// The URL that continues the search.
     rest: Option<String>,
 }
 
@@ -146,7 +147,7 @@ async fn search(
 ) -> Result<Response> {
     let topic = About::of(&visit, &name, Tab::Messages).await?;
     if !Rights::of(&visit, &name).read {
-        let reason = "You may see this topic, but not read its messages.";
+        let reason = "You are not authorized to read the messages of this topic.";
         return Err(Trouble::Refused(reason.to_owned()));
     }
     let mut frame = visit.frame(Section::Topics, format!("Search in {name}"));
@@ -161,8 +162,8 @@ async fn search(
     let turn = turns.try_acquire_owned().ok();
     if begun.is_some() && turn.is_none() {
         let text = format!(
-            "{SEARCHES_MAX} searches are running at this broker, and no more at a time: try again in \
-             a moment."
+            "This broker is already running the maximum of {SEARCHES_MAX} searches. Try again \
+             in a moment."
         );
         frame.notice = Some(bad(text));
         status = StatusCode::SERVICE_UNAVAILABLE;
@@ -204,7 +205,8 @@ fn bad(text: String) -> Notice {
     }
 }
 
-/// The search that is asked for with what it leaves out, or why there is none, in words.
+/// Starts the search and describes the partitions that it omits, or returns a message if the query
+/// is invalid.
 async fn begin(
     visit: &Visit,
     topic: &About,
@@ -239,24 +241,24 @@ async fn begin(
     Ok(Ok((search, silent)))
 }
 
-/// A page that is being written.
+/// A page that is being streamed.
 struct Running {
     search: Search,
-    /// Partitions that are left out, in words.
+    /// A description of the omitted partitions.
     silent: Option<String>,
     _turn: OwnedSemaphorePermit,
-    /// Of the topic.
+    /// The URL of the topic.
     address: String,
-    /// Of this search.
+    /// The URL of this search.
     base: String,
     head: Option<String>,
     foot: Option<String>,
-    /// When it last said how far it is.
+    /// When progress was last reported.
     told: Instant,
 }
 
 impl Running {
-    /// The next piece of the page.
+    /// The next chunk of the page.
     async fn next(&mut self) -> Option<String> {
         if let Some(head) = self.head.take() {
             return Some(head + &self.state(None));
@@ -289,7 +291,7 @@ impl Running {
         }
     }
 
-    /// How far it is, and what has come of it once that is known.
+    /// Renders the progress, or the outcome once the search has ended.
     fn state(&self, end: Option<tidelog_client::Result<End>>) -> String {
         let progress = self.search.progress();
         let read = format!(

@@ -1,4 +1,4 @@
-//! One setting of a topic, to be changed or taken back: first what that does, then the change.
+//! Changes or resets one setting of a topic, after previewing the effect.
 
 use super::keeping::Keeping;
 use super::settings::{find, keeping, set_by};
@@ -26,20 +26,20 @@ pub fn routes() -> Router<Arc<Console>> {
 #[serde(default)]
 struct Asked {
     value: Option<String>,
-    /// `yes`: the topic's own value goes, whatever `value` says.
+    /// `yes` deletes the override and ignores `value`.
     reset: String,
-    /// The topic's name, typed where records will be deleted.
+    /// The topic name, typed as confirmation if records will be deleted.
     name: String,
 }
 
-/// What is to be done to a setting.
+/// A planned change of a setting.
 struct Plan {
     change: ConfigChange,
-    /// The value that holds then.
+    /// The resulting value.
     value: String,
-    /// What becomes of the topic's records, where that changes.
+    /// A description of the new retention, if the setting affects it.
     keeping: Option<String>,
-    /// The records that will be deleted.
+    /// A description of the records that will be deleted.
     losses: Option<String>,
 }
 
@@ -49,7 +49,7 @@ struct Page {
     frame: Frame,
     topic: About,
     setting: ConfigExplained,
-    /// What was typed, or the present value.
+    /// The submitted value, or the current one.
     value: String,
     plan: Option<Plan>,
     refusal: Option<String>,
@@ -88,7 +88,7 @@ fn one<'a>(settings: &'a [ConfigExplained], name: &str) -> Result<&'a ConfigExpl
     setting.ok_or_else(|| Trouble::Missing(format!("setting {name}")))
 }
 
-/// What is to be done, once the broker has nothing against it; or what it says.
+/// Validates the change with the broker and returns the plan, or the reason for rejecting it.
 async fn plan(
     visit: &Visit,
     topic: &About,
@@ -124,7 +124,7 @@ async fn plan(
     Ok(Ok(plan))
 }
 
-/// The change, and the value that holds then.
+/// The change and the resulting value.
 fn read(setting: &ConfigExplained, asked: &Asked) -> Result<(ConfigChange, String), String> {
     let name = &setting.entry.name;
     if asked.reset == "yes" {
@@ -157,7 +157,7 @@ async fn change(
         Ok(plan) => plan,
         Err(refusal) => return Ok(visit.not_done(&here, refusal)),
     };
-    // What was said before may not be all by now.
+    // Check again, because the change may now delete records that the preview did not show.
     if plan.losses.is_some()
         && let Err(refusal) = confirmed(&name, &asked.name)
     {
@@ -176,7 +176,7 @@ async fn change(
             let value = of_setting(name, &plan.value).unwrap_or(plan.value);
             let value = if value.is_empty() { "empty" } else { &value };
             let place = format!("{}/settings", topic.address());
-            visit.done(&place, format!("{name} is {value}."))
+            visit.done(&place, format!("{name} is now {value}."))
         }
         Err(error) => visit.not_done(&here, said(&error)),
     })

@@ -1,4 +1,4 @@
-//! A topic's settings, and what they do to its records.
+//! A topic's settings and their effect on retention.
 
 use super::keeping::Keeping;
 use super::{About, Tab};
@@ -22,7 +22,7 @@ pub fn routes() -> Router<Arc<Console>> {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Which {
-    /// `changed`: only those that differ from their defaults.
+    /// `changed` lists only settings that differ from their defaults.
     only: String,
 }
 
@@ -34,7 +34,7 @@ struct Page {
     rows: Vec<ConfigExplained>,
     keeping: String,
     only_changed: bool,
-    /// How many differ from their defaults, of all.
+    /// The number of changed settings, and of all settings.
     changed: usize,
     all: usize,
     may_change: bool,
@@ -68,17 +68,17 @@ async fn show(
     render(&visit, &page)
 }
 
-/// All settings of a topic, by name.
+/// All settings of a topic, ordered by name.
 ///
 /// # Errors
-/// When whoever looks may not see them.
+/// Fails if the user may not describe them.
 pub async fn find(visit: &Visit, topic: &str) -> Result<Vec<ConfigExplained>> {
     let resource = ConfigResource::Topic(topic.to_owned());
     let found = visit.admin().await?.explain_configs(&resource).await;
     found.map_err(|error| match error.code() {
-        Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED) => {
-            Trouble::Refused(format!("You may not see the settings of topic {topic}."))
-        }
+        Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED) => Trouble::Refused(format!(
+            "You are not authorized to view the settings of topic {topic}."
+        )),
         _ => error.into(),
     })
 }
@@ -90,14 +90,14 @@ pub fn keeping(settings: &[ConfigExplained]) -> Keeping {
     })
 }
 
-/// Who has set a value.
+/// The label for the source of a value.
 pub fn set_by(source: &ConfigSource) -> &'static str {
     match source {
         ConfigSource::Topic => "this topic",
         ConfigSource::DynamicBroker | ConfigSource::DynamicDefaultBroker => {
-            "the brokers, while they run"
+            "dynamic broker setting"
         }
-        ConfigSource::StaticBroker => "the brokers",
+        ConfigSource::StaticBroker => "static broker setting",
         _ => "default",
     }
 }

@@ -1,5 +1,5 @@
-//! The messages of a topic as they come. The page has the newest; a script adds what follows, and
-//! drops what is too much for people and for their browsers.
+//! A live view of a topic. The page shows the newest messages; a script appends new ones and drops
+//! those that arrive too fast to display.
 
 use super::messages::{Rights, silent, told};
 use super::{About, Tab};
@@ -27,22 +27,22 @@ use tidelog_client::{Consumer, ConsumerConfig, ConsumerRecord, Isolation, StartP
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
-/// At one broker.
+/// Maximum number of concurrent live views per broker.
 const TAILS_MAX: usize = 32;
-/// On the page at first.
+/// The number of messages in the initial page.
 const ROWS: usize = 20;
-/// Between two events; a browser has time to draw.
+/// Minimum interval between events, which gives the browser time to render.
 const EVERY: Duration = Duration::from_millis(250);
-/// Messages in an event: nobody reads more of them.
+/// Maximum number of messages per event; more would be unreadable.
 const SHOWN_MAX: usize = 20;
-/// Fetched at once.
+/// Maximum bytes per fetch.
 const FETCH_BYTES: usize = 4 << 20;
-/// Messages of a partition from before a page was there again, at most.
+/// Maximum number of missed messages per partition to replay after a reconnect.
 const MISSED_MAX: i64 = 1_000;
-/// Without any message, so that a browser that has left is noticed.
+/// The keep-alive interval without messages, which detects a disconnected browser.
 const SIGN_OF_LIFE: Duration = Duration::from_secs(10);
 
-/// What a browser that was cut off sends when it comes again.
+/// The header that a browser sends when it reconnects.
 const LAST_EVENT: &str = "last-event-id";
 
 pub fn routes() -> Router<Arc<Console>> {
@@ -59,14 +59,14 @@ struct Page {
     frame: Frame,
     topic: About,
     rows: Vec<Row>,
-    /// Marks of where they end.
+    /// The end offsets of the listed messages.
     after: String,
     failed: Vec<String>,
 }
 
 #[derive(Deserialize)]
 struct Since {
-    /// Marks of what the page has.
+    /// The offsets up to which the page has messages.
     #[serde(default)]
     after: String,
 }
@@ -75,7 +75,7 @@ fn check(visit: &Visit, topic: &str) -> Result<()> {
     match Rights::of(visit, topic).read {
         true => Ok(()),
         false => Err(Trouble::Refused(
-            "You may see this topic, but not read its messages.".to_owned(),
+            "You are not authorized to read the messages of this topic.".to_owned(),
         )),
     }
 }
@@ -102,20 +102,20 @@ async fn show(visit: Visit, Path(name): Path<String>) -> Result<Response> {
     render(&visit, &page)
 }
 
-/// Messages for the script, the oldest first.
+/// Messages for the script, oldest first.
 #[derive(Serialize, Default)]
 struct Event {
     rows: Vec<Line>,
-    /// Those before them that are left out.
+    /// The number of earlier messages that were dropped.
     skipped: u64,
 }
 
 #[derive(Serialize)]
 struct Line {
     partition: i32,
-    /// As text: JavaScript has no numbers of 64 bits.
+    /// Sent as text, because JavaScript numbers cannot hold 64-bit integers.
     offset: String,
-    /// For machines, and for people.
+    /// The timestamp in ISO format and as display text.
     time: Option<[String; 2]>,
     key: Option<String>,
     value: Option<String>,
@@ -147,7 +147,8 @@ impl Line {
 
 struct Tail {
     consumer: Consumer,
-    /// Where the next message of each partition is: what a browser that comes again tells.
+    /// The next offset in each partition. It is the event id, which a reconnecting browser sends
+    /// back.
     next: BTreeMap<i32, i64>,
     _turn: OwnedSemaphorePermit,
 }
@@ -162,7 +163,8 @@ async fn events(
     let info = super::find(&visit, &name).await?;
     check(&visit, &name)?;
     let turn = turns.try_acquire_owned().map_err(|_| {
-        let reason = format!("{TAILS_MAX} pages are watching topics at this broker already");
+        let reason =
+            format!("this broker is already serving the maximum of {TAILS_MAX} live views");
         Trouble::Refused(reason)
     })?;
     let last = asked.get(LAST_EVENT).and_then(|last| last.to_str().ok());
@@ -195,9 +197,9 @@ async fn events(
         let mut tail = tail?;
         match tail.next().await {
             Ok(event) => Some((Ok::<_, Infallible>(event), Some(tail))),
-            // The browser asks again by itself.
+            // The browser reconnects automatically.
             Err(error) => {
-                tracing::debug!("a page that watches a topic: {error}");
+                tracing::debug!("live view of a topic failed: {error}");
                 None
             }
         }
@@ -207,7 +209,7 @@ async fn events(
 }
 
 impl Tail {
-    /// Waits for messages and gathers those that come soon after.
+    /// Waits for messages and batches those that follow shortly after.
     async fn next(&mut self) -> tidelog_client::Result<String> {
         let mut last: VecDeque<ConsumerRecord> = VecDeque::new();
         let mut skipped = 0;

@@ -1,23 +1,23 @@
-//! A message as somebody has written it into a form, where everything is text.
+//! A message as entered in the produce form, where every field is text.
 
 use bytes::Bytes;
 use serde::Deserialize;
 use std::fmt::Write as _;
 use tidelog_client::{ConsumerRecord, Header};
 
-/// What a text stands for.
+/// The encoding of a field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
     #[default]
     Text,
-    /// Bytes, two digits each.
+    /// Bytes as two hexadecimal digits each.
     Hex,
-    /// Nothing at all, which is not the same as an empty text.
+    /// Null, as opposed to empty text.
     None,
 }
 
-/// Behind the name of a header whose value is written in hex.
+/// The suffix of a header name whose value is in hex.
 const IN_HEX: &str = " (hex)";
 
 #[derive(Debug, Clone, PartialEq, Eq, Default, Deserialize)]
@@ -28,12 +28,12 @@ pub struct Written {
     pub key: String,
     pub value_kind: Kind,
     pub value: String,
-    /// One a line: `NAME: VALUE`, `NAME (hex): 00ff`, or `NAME` alone without a value.
+    /// One per line: `NAME: VALUE`, `NAME (hex): 00ff`, or just `NAME` for a null value.
     pub headers: String,
 }
 
 impl Written {
-    /// The form that writes such a record again. Its key leads it to its partition.
+    /// The form that resends a record. A record with a key is partitioned by that key.
     pub fn of(record: &ConsumerRecord) -> Written {
         let (key_kind, key) = written(record.key.as_ref());
         let (value_kind, value) = written(record.value.as_ref());
@@ -65,23 +65,23 @@ impl Written {
     }
 
     /// # Errors
-    /// When hex is meant and something else written.
+    /// Fails if the key is marked as hex but is not valid hex.
     pub fn key(&self) -> Result<Option<Bytes>, String> {
         match (self.key_kind, self.key.is_empty()) {
-            // Nobody who leaves the field alone means an empty key.
+            // An empty field means a null key, not an empty one.
             (Kind::Text, true) => Ok(None),
             (kind, _) => read(kind, &self.key, "the key"),
         }
     }
 
     /// # Errors
-    /// When hex is meant and something else written.
+    /// Fails if the value is marked as hex but is not valid hex.
     pub fn value(&self) -> Result<Option<Bytes>, String> {
         read(self.value_kind, &self.value, "the value")
     }
 
     /// # Errors
-    /// When a line has no name, or hex is meant and something else written.
+    /// Fails if a line has no name, or a value marked as hex is not valid hex.
     pub fn headers(&self) -> Result<Vec<Header>, String> {
         let lines = self.headers.lines().filter(|line| !line.trim().is_empty());
         let headers = lines.map(|line| {
@@ -95,9 +95,7 @@ impl Written {
                 (None, _) => (name, Kind::Text),
             };
             if name.is_empty() {
-                return Err(format!(
-                    "the header “{line}” has no name: write NAME: VALUE"
-                ));
+                return Err(format!("the header “{line}” has no name: use NAME: VALUE"));
             }
             let value = read(
                 kind,
@@ -113,7 +111,8 @@ impl Written {
     }
 }
 
-/// How a form can hold bytes: browsers change the ends of lines, and drop what is no text.
+/// Encodes bytes for a form field. Hex is used where browsers would alter line endings or drop
+/// non-text bytes.
 fn written(bytes: Option<&Bytes>) -> (Kind, String) {
     let Some(bytes) = bytes else {
         return (Kind::None, String::new());
@@ -135,10 +134,10 @@ fn hex(bytes: &[u8]) -> String {
 fn read(kind: Kind, text: &str, what: &str) -> Result<Option<Bytes>, String> {
     match kind {
         Kind::None => Ok(None),
-        // Browsers send each end of a line as two characters.
+        // Browsers send each line break as CRLF.
         Kind::Text => Ok(Some(text.replace("\r\n", "\n").into())),
         Kind::Hex => {
-            let wrong = || format!("{what} is no hex: write two of 0-9 and a-f for each byte");
+            let wrong = || format!("{what} is not valid hex: use two digits (0-9, a-f) per byte");
             let digits = text.chars().filter(|c| !c.is_whitespace());
             let digits = digits.map(|digit| digit.to_digit(16).ok_or_else(wrong));
             let digits: Vec<u32> = digits.collect::<Result<_, _>>()?;
