@@ -7,19 +7,19 @@ use tidelog_storage::log::PartitionLog;
 
 const READ_BYTES: usize = 1 << 20;
 
-/// How loading ended.
+/// The outcome of loading.
 #[derive(Debug)]
 pub enum Loaded {
-    /// All records below this offset are replayed.
+    /// All records below this offset were replayed.
     To(i64),
-    /// `wanted` said no.
+    /// `keep_going` returned `false`.
     Abandoned,
     /// The log cannot be read at this offset.
     Unreadable(i64, StorageError),
 }
 
-/// Replays the committed log from its start to its present end, as long as `wanted`. Blocks on cold
-/// reads.
+/// Replays the committed log from its start to its current end, while `keep_going` returns `true`.
+/// Blocks on cold reads.
 pub fn replay<S: Shard>(shard: &mut S, log: &PartitionLog, wanted: impl Fn() -> bool) -> Loaded {
     let end = log.log_end_offset();
     let mut next = log.log_start_offset();
@@ -32,7 +32,7 @@ pub fn replay<S: Shard>(shard: &mut S, log: &PartitionLog, wanted: impl Fn() -> 
             Err(error) => return Loaded::Unreadable(next, error),
         };
         if read.next_offset <= next {
-            // Nothing is left of what was there.
+            // The remaining records have been removed.
             break;
         }
         for slice in &read.slices {
@@ -71,19 +71,22 @@ fn replay_batch<S: Shard>(shard: &mut S, header: &BatchHeader, batch: &[u8]) {
             })
         };
         if let Err(error) = outcome {
-            tracing::error!(offset = view.offset, "coordinator record skipped: {error}");
+            tracing::error!(
+                offset = view.offset,
+                "skipping malformed coordinator record: {error}"
+            );
         }
         true
     });
     if let Err(error) = walked {
         tracing::error!(
             offset = header.base_offset,
-            "coordinator batch skipped: {error}"
+            "skipping malformed coordinator batch: {error}"
         );
     }
 }
 
-/// `None` for control records that are no end of a transaction.
+/// Returns `None` for control records that are not transaction markers.
 fn read_marker(
     header: &BatchHeader,
     key: Option<&[u8]>,

@@ -1,4 +1,4 @@
-//! Which shards are here, and how requests reach them.
+//! Tracks the shards on this broker and routes requests to them.
 
 use super::topic::partition_for;
 use super::{Shard, task};
@@ -14,26 +14,26 @@ use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 
-/// How often replicas that are not open yet are looked for.
+/// How often to check for replicas that are not open yet.
 const OPEN_POLL: Duration = Duration::from_millis(50);
-/// A request waits for so long while its shard is about to serve: right after a start, or after the
-/// death of another coordinator. Not every client asks again, and who does would come later.
+/// How long a request waits for a shard that is about to become active, after a start or a
+/// coordinator failover. Some clients do not retry, and a retry would take longer.
 pub const PATIENCE: Duration = Duration::from_secs(2);
-/// How often it is asked meanwhile whether this broker still is the coordinator.
+/// How often a waiting request checks that this broker is still the coordinator.
 pub const LOOK_EVERY: Duration = Duration::from_millis(50);
 
-/// Why a request was not taken, or has no answer.
+/// Why a request was not accepted, or got no response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unavailable {
-    /// This broker does not lead the partition, or has lost it meanwhile; what was asked for may or
-    /// may not have been done.
+    /// This broker is not the partition's leader, or has lost leadership. The request may or may
+    /// not have taken effect.
     NotCoordinator,
-    /// It leads, and is still reading the log.
+    /// This broker is the leader, but is still loading the log.
     Loading,
 }
 
 impl Unavailable {
-    /// Kafka's error; clients look for the coordinator again, or wait.
+    /// The Kafka error code, which makes clients find the coordinator again or wait.
     pub fn error(self) -> ResponseError {
         match self {
             Unavailable::NotCoordinator => ResponseError::NotCoordinator,
@@ -48,7 +48,7 @@ pub(super) struct Call<S: Shard> {
     pub reply: oneshot::Sender<S::Answer>,
 }
 
-/// What one partition's shard is doing here.
+/// The state of one partition's shard on this broker.
 enum Phase<S: Shard> {
     NotLeading,
     Loading,
@@ -56,7 +56,7 @@ enum Phase<S: Shard> {
 }
 
 pub(super) struct Slot<S: Shard> {
-    /// The replica it works on. One that moved away and came back is another.
+    /// The shard's replica. A replica that was moved away and back is a different one.
     partition: Arc<Partition>,
     phase: RwLock<Phase<S>>,
 }
@@ -71,7 +71,7 @@ impl<S: Shard> Slot<S> {
     }
 }
 
-/// A shard's task, and where requests find it.
+/// A shard's task, and the slot through which requests reach it.
 struct Running<S: Shard> {
     slot: Arc<Slot<S>>,
     task: AbortHandle,
@@ -83,15 +83,15 @@ pub struct Coordinator<S: Shard> {
     pub(super) cluster: Arc<Cluster>,
     make: Box<dyn Fn(i32) -> S + Send + Sync>,
     slots: RwLock<HashMap<i32, Running<S>>>,
-    /// Woken when a shard has begun to serve.
+    /// Notifies one task when a shard has become active.
     activated: Notify,
-    /// The same, for requests that wait for that.
+    /// Notifies all waiting requests when a shard has become active.
     begun: Notify,
     began: Instant,
 }
 
 impl<S: Shard> Coordinator<S> {
-    /// `make` gives the empty shard of a partition of `topic`.
+    /// `factory` creates the empty shard for a partition of `topic`.
     pub fn new(
         topic: &'static str,
         cluster: &Arc<Cluster>,
@@ -108,15 +108,15 @@ impl<S: Shard> Coordinator<S> {
         })
     }
 
-    /// Sends a request to the shard of `key` (a group id, a transactional id) and waits for its
-    /// answer, however long it is parked.
+    /// Sends a request to the shard of `key` (a group id or transactional id) and waits for the
+    /// response, however long the request is parked.
     ///
     /// # Errors
-    /// [`Unavailable`] when the shard is not here, or is lost before it has answered.
+    /// [`Unavailable`] if the shard is not on this broker, or is lost before it responds.
     pub async fn call(&self, key: &str, request: S::Request) -> Result<S::Answer, Unavailable> {
         let partitions = match self.partitions() {
             Some(partitions) => partitions,
-            // Another broker may have made the topic just now, and sent its client here.
+            // Another broker may have just created the topic and directed its client here.
             None => self
                 .soon(|| (self.partitions(), self.partitions().is_none()))
                 .await
@@ -131,10 +131,10 @@ impl<S: Shard> Coordinator<S> {
         image.topic(self.topic).map(|topic| topic.partitions.len())
     }
 
-    /// As [`Coordinator::call`], to the shard of a partition.
+    /// Like [`Coordinator::call`], for the shard of a given partition.
     ///
     /// # Errors
-    /// As for [`Coordinator::call`].
+    /// See [`Coordinator::call`].
     pub async fn call_partition(
         &self,
         partition: i32,
@@ -165,7 +165,7 @@ impl<S: Shard> Coordinator<S> {
         }
     }
 
-    /// The queue of a shard that may be about to serve.
+    /// The queue of a shard, waiting briefly if the shard is about to become active.
     async fn queue_soon(&self, partition: i32) -> Result<mpsc::Sender<Call<S>>, Unavailable> {
         self.soon(|| {
             let queue = self.queue(partition);
@@ -175,10 +175,11 @@ impl<S: Shard> Coordinator<S> {
         .await
     }
 
-    /// The partitions whose shards answer here, once those do that are about to.
+    /// The partitions with an active shard, after waiting briefly for those that are about to
+    /// become active.
     ///
     /// # Errors
-    /// When one is still loading after a while.
+    /// Fails if a shard is still loading after the wait.
     pub async fn led_soon(&self) -> Result<Vec<i32>, Unavailable> {
         self.soon(|| {
             let (led, loading) = self.led();
@@ -193,12 +194,13 @@ impl<S: Shard> Coordinator<S> {
         .await
     }
 
-    /// What `look` finds when it says that nothing more is about to come, or after a while.
+    /// Calls `check` until it reports that nothing is pending or the wait times out, and returns
+    /// its last result.
     async fn soon<T>(&self, look: impl Fn() -> (T, bool)) -> T {
         let until = tokio::time::Instant::now() + PATIENCE;
         loop {
             let mut begun = pin!(self.begun.notified());
-            // Whatever begins from here on counts.
+            // Register before checking, so that no activation is missed.
             begun.as_mut().enable();
             let (found, comes) = look();
             if !comes || tokio::time::Instant::now() >= until {
@@ -224,7 +226,7 @@ impl<S: Shard> Coordinator<S> {
         ours.map(|(index, _)| index).collect()
     }
 
-    /// Partitions whose shards answer here, and whether any is still loading.
+    /// The partitions with an active shard, and whether any shard is still loading.
     pub fn led(&self) -> (Vec<i32>, bool) {
         let slots = self.slots.read();
         let mut active = Vec::new();
@@ -240,7 +242,7 @@ impl<S: Shard> Coordinator<S> {
         (active, loading)
     }
 
-    /// Waits until a shard has begun to serve since the last wait. For one task only.
+    /// Waits until a shard has become active since the last wait. Only one task may call this.
     pub async fn activated(&self) {
         self.activated.notified().await;
     }
@@ -251,7 +253,7 @@ impl<S: Shard> Coordinator<S> {
         self.begun.notify_waiters();
     }
 
-    /// Milliseconds of the clock of [`super::Turn::clock_ms`].
+    /// The current value of [`super::Turn::clock_ms`].
     pub(super) fn clock_ms(&self) -> i64 {
         self.began.elapsed().as_millis() as i64
     }
@@ -266,7 +268,7 @@ impl<S: Shard> Coordinator<S> {
         mut changed: watch::Receiver<u64>,
         mut stop: watch::Receiver<bool>,
     ) {
-        // Dropped with this task, which ends all of them.
+        // Dropping the set with this task aborts all shard tasks.
         let mut tasks = JoinSet::new();
         loop {
             let images = changed.clone();
@@ -284,7 +286,7 @@ impl<S: Shard> Coordinator<S> {
                 () = look_again => {}
                 Some(ended) = tasks.join_next() => {
                     if let Err(error) = ended && error.is_panic() {
-                        tracing::error!(topic = self.topic, "a coordinator panicked: {error}");
+                        tracing::error!(topic = self.topic, "coordinator task panicked: {error}");
                     }
                 }
                 _ = stop.wait_for(|s| *s) => return,
@@ -292,8 +294,8 @@ impl<S: Shard> Coordinator<S> {
         }
     }
 
-    /// Starts what has no task yet and ends tasks of replicas that are gone; true when a replica is
-    /// still to be opened.
+    /// Starts tasks for new replicas and aborts those of removed ones. Returns `true` if a replica
+    /// is not open yet.
     fn start_shards(
         self: &Arc<Self>,
         images: &watch::Receiver<u64>,
@@ -338,8 +340,8 @@ impl<S: Shard> Coordinator<S> {
     }
 }
 
-/// Runs a shard's task, again after a defect in it: a panic must not take the groups of a whole
-/// partition away until the broker restarts.
+/// Runs a shard's task and restarts it after a panic, so that a bug does not make a whole
+/// partition's groups unavailable until the broker restarts.
 async fn supervise<S: Shard>(
     coordinator: Arc<Coordinator<S>>,
     slot: Arc<Slot<S>>,
@@ -356,7 +358,7 @@ async fn supervise<S: Shard>(
         tracing::error!(
             topic = spec.topic,
             partition = spec.partition,
-            "a coordinator panicked; it loads again"
+            "coordinator shard panicked; reloading"
         );
         tokio::time::sleep(PAUSE).await;
     }

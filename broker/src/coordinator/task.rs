@@ -1,4 +1,5 @@
-//! The task that owns one shard: waits for leadership, loads, serves, lets go.
+//! The task that owns one shard: it waits for leadership, loads the shard, serves requests and
+//! unloads it.
 
 use super::load::{self, Loaded};
 use super::runtime::{Call, Coordinator, Slot};
@@ -14,19 +15,19 @@ use tidelog_replication::{Partition, Role};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::Instant;
 
-/// Requests that may wait. Their bytes are charged to the broker's budget of request bytes until
-/// they are answered (`kafka/limits.rs`).
+/// Capacity of the request queue. The bytes of queued requests count against the broker's request
+/// memory until they get a response (`kafka/limits.rs`).
 const QUEUE: usize = 1024;
-/// Requests of one turn.
+/// Maximum number of requests per turn.
 const TURN_REQUESTS: usize = 256;
-/// Bytes of records after which a turn's batch is proposed.
+/// Size of the pending records at which a turn's batch is proposed.
 const BATCH_BYTES: usize = 512 * 1024;
-/// Turns with writes or answers that may be under way.
+/// Maximum number of turns whose writes or responses are in flight.
 const UNDER_WAY: usize = 32;
-/// Pause before a shard that failed is loaded again.
+/// Delay before a failed shard is reloaded.
 const RELOAD_PAUSE: Duration = Duration::from_millis(50);
 
-/// Runs for ever; a panic in the shard is the only way out.
+/// Runs forever, unless the shard panics.
 pub(super) async fn run<S: Shard>(
     coordinator: &Coordinator<S>,
     partition: &Arc<Partition>,
@@ -62,7 +63,7 @@ pub(super) async fn run<S: Shard>(
         } else {
             slot.not_leading();
         }
-        // A failed write often comes just before the news of another leader.
+        // A failed write often comes just before this broker learns of a new leader.
         tokio::time::sleep(RELOAD_PAUSE).await;
     }
 }
@@ -71,7 +72,7 @@ fn leads(partition: &Partition, in_epoch: i32) -> bool {
     matches!(partition.role(), Role::Leader { epoch, ready: true } if epoch == in_epoch)
 }
 
-/// Waits until this broker leads and is ready; the epoch.
+/// Waits until this broker is the leader and is ready, and returns the leader epoch.
 async fn lead(partition: &Partition) -> i32 {
     let waiter = Arc::new(Notify::new());
     loop {
@@ -115,7 +116,7 @@ async fn load<S: Shard>(
                 topic = spec.topic,
                 partition = spec.partition,
                 offset,
-                "the coordinator's log cannot be read: {error}"
+                "cannot read the coordinator's log: {error}"
             );
             partition.mend(offset);
             tokio::time::sleep(RELOAD_PAUSE * 20).await;
@@ -125,7 +126,7 @@ async fn load<S: Shard>(
             tracing::error!(
                 topic = spec.topic,
                 partition = spec.partition,
-                "loading a coordinator panicked: {error}"
+                "coordinator panicked while loading: {error}"
             );
             tokio::time::sleep(RELOAD_PAUSE * 20).await;
             None
@@ -133,26 +134,26 @@ async fn load<S: Shard>(
     }
 }
 
-/// What became of a turn, and what to answer then.
+/// The outcome of a turn, and its responses.
 type Outcome<A> = (Ended, Vec<(Token, A)>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Ended {
-    /// All that it wrote is committed, or a majority has confirmed what it read.
+    /// The turn's writes are committed, or a majority has confirmed leadership for its reads.
     Settled,
-    /// A write failed: the shard knows what its log does not have.
+    /// A write failed, so the shard has state that its log lacks.
     Lost,
-    /// It wrote nothing, and no majority has confirmed that this broker still leads.
+    /// The turn wrote nothing, and no majority confirmed that this broker is still the leader.
     Unconfirmed,
 }
 
-/// A loaded shard and what waits for it.
+/// A loaded shard and its pending requests.
 struct Serving<'a, S: Shard> {
     coordinator: &'a Coordinator<S>,
     partition: &'a Arc<Partition>,
     epoch: i32,
     shard: S,
-    /// Offset of the next record this shard writes.
+    /// The offset of the next record that this shard writes.
     next_offset: i64,
     waiting: HashMap<Token, oneshot::Sender<S::Answer>>,
     next_token: u64,
@@ -160,7 +161,7 @@ struct Serving<'a, S: Shard> {
 }
 
 impl<S: Shard> Serving<'_, S> {
-    /// Serves until leadership or a write is lost.
+    /// Serves requests until leadership is lost or a write fails.
     async fn serve(mut self, mut calls: mpsc::Receiver<Call<S>>, mut images: watch::Receiver<u64>) {
         let mut effects = Effects::default();
         images.borrow_and_update();
@@ -176,7 +177,7 @@ impl<S: Shard> Serving<'_, S> {
             let due = self.until_due();
             tokio::select! {
                 biased;
-                // Also after each write of our own.
+                // Also fires after each of the shard's own writes.
                 () = changed.notified() => self.partition.notify_on_change(&changed),
                 Some((ended, answers)) = self.under_way.next() => match ended {
                     Ended::Settled => self.release(answers),
@@ -185,7 +186,7 @@ impl<S: Shard> Serving<'_, S> {
                         tracing::info!(
                             topic = self.partition.spec().topic,
                             partition = self.partition.spec().partition,
-                            "a coordinator's write failed; it loads again"
+                            "coordinator write failed; reloading"
                         );
                         return;
                     }
@@ -243,7 +244,7 @@ impl<S: Shard> Serving<'_, S> {
                 self.carry_out(&turn, &mut effects);
             }
         }
-        // A flood of requests must not keep timers from running out.
+        // A flood of requests must not starve the timers.
         let due = self
             .shard
             .next_deadline()
@@ -254,7 +255,7 @@ impl<S: Shard> Serving<'_, S> {
         self.carry_out(&turn, &mut effects);
     }
 
-    /// Proposes what is to be written and queues the answers behind it.
+    /// Proposes the turn's writes and queues its responses behind them.
     fn carry_out(&mut self, turn: &Turn, effects: &mut Effects<S::Answer>) {
         let Effects {
             writes,
@@ -291,8 +292,8 @@ impl<S: Shard> Serving<'_, S> {
         }
     }
 
-    /// Those who asked are told to look for the coordinator again, and find this one if it still
-    /// is.
+    /// Drops the responses. The callers get `NotCoordinator`, and find this broker again if it is
+    /// still the coordinator.
     fn withdraw(&mut self, answers: &[(Token, S::Answer)]) {
         for (token, _) in answers {
             self.waiting.remove(token);
@@ -302,7 +303,7 @@ impl<S: Shard> Serving<'_, S> {
     fn release(&mut self, answers: Vec<(Token, S::Answer)>) {
         for (token, answer) in answers {
             if let Some(reply) = self.waiting.remove(&token) {
-                // The caller may have gone meanwhile.
+                // The caller may have gone away.
                 let _ = reply.send(answer);
             }
         }

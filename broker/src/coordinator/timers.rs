@@ -1,9 +1,9 @@
-//! Deadlines of a shard, by what they are for.
+//! A shard's deadlines, by key.
 
 use std::collections::{BTreeMap, HashMap};
 use std::hash::Hash;
 
-/// At most one deadline a key, taken in order of time.
+/// At most one deadline per key, expiring in time order.
 #[derive(Debug)]
 pub struct Timers<K> {
     by_key: HashMap<K, (i64, u64)>,
@@ -22,7 +22,7 @@ impl<K> Default for Timers<K> {
 }
 
 impl<K: Clone + Eq + Hash> Timers<K> {
-    /// Sets the deadline of `key`, instead of the one it had.
+    /// Sets the deadline of `key`, replacing any previous one.
     pub fn schedule(&mut self, key: K, at_ms: i64) {
         self.cancel(&key);
         let place = (at_ms, self.next);
@@ -37,12 +37,12 @@ impl<K: Clone + Eq + Hash> Timers<K> {
         }
     }
 
-    /// When the next deadline is.
+    /// The earliest deadline.
     pub fn next(&self) -> Option<i64> {
         self.by_time.keys().next().map(|(at, _)| *at)
     }
 
-    /// Takes the first key whose deadline is not after `now_ms`.
+    /// Removes and returns the key with the earliest deadline, if that is not after `now_ms`.
     pub fn take_due(&mut self, now_ms: i64) -> Option<K> {
         if self.next()? > now_ms {
             return None;
@@ -52,7 +52,7 @@ impl<K: Clone + Eq + Hash> Timers<K> {
         Some(key)
     }
 
-    /// How many there are.
+    /// The number of scheduled deadlines.
     pub fn len(&self) -> usize {
         self.by_key.len()
     }

@@ -1,4 +1,4 @@
-//! The internal topics coordinators live in.
+//! The internal topics that store coordinator state.
 
 use crate::cluster::Cluster;
 use crate::config::table::FixedValues;
@@ -15,7 +15,7 @@ pub const CONSUMER_OFFSETS: &str = "__consumer_offsets";
 /// Transactions.
 pub const TRANSACTION_STATE: &str = "__transaction_state";
 
-/// How long a creation waits for leaders; clients ask again anyway.
+/// How long topic creation waits for leaders. Clients retry anyway.
 const CREATE_WAIT: Duration = Duration::from_secs(3);
 
 /// Whether clients may neither write to the topic nor delete it.
@@ -23,12 +23,13 @@ pub fn is_internal(name: &str) -> bool {
     name == CONSUMER_OFFSETS || name == TRANSACTION_STATE
 }
 
-/// Whether first brokers are still to register; one that has left the cluster is not waited for.
+/// Whether a seed broker has yet to register. Brokers that have left the cluster are not waited
+/// for.
 fn is_forming(image: &MetadataImage, mut seeds: impl Iterator<Item = BrokerId>) -> bool {
     seeds.any(|id| !image.brokers.contains_key(&id) && !image.retired.contains(&id))
 }
 
-/// The partition of `count` that a group or a transactional id belongs to: Kafka's
+/// The partition, out of `count`, that a group id or transactional id maps to: Kafka's
 /// `Utils.abs(key.hashCode()) % count`.
 pub fn partition_for(key: &str, count: usize) -> usize {
     // Java hashes UTF-16 units.
@@ -39,8 +40,8 @@ pub fn partition_for(key: &str, count: usize) -> usize {
     positive as usize % count.max(1)
 }
 
-/// How many partitions the internal topic is created with, replicas of each at most, and bytes of a
-/// segment.
+/// The partition count, maximum replication factor and segment size with which the internal topic
+/// is created.
 fn layout(fixed: &FixedValues, name: &str) -> (i32, usize, u64) {
     if name == TRANSACTION_STATE {
         (
@@ -57,10 +58,12 @@ fn layout(fixed: &FixedValues, name: &str) -> (i32, usize, u64) {
     }
 }
 
-/// The internal topic, created when it is not there yet. Several brokers may do so at once.
+/// Returns the internal topic, and creates it if it does not exist. Several brokers may do so
+/// concurrently.
 ///
 /// # Errors
-/// `COORDINATOR_NOT_AVAILABLE` while the cluster is still forming; else why it cannot be created.
+/// `COORDINATOR_NOT_AVAILABLE` while the cluster is still forming; otherwise the error from
+/// creating the topic.
 pub async fn ensure(cluster: &Cluster, name: &str) -> Result<Arc<Topic>, Refused> {
     if let Some(topic) = cluster.metadata.load().topic(name) {
         return Ok(topic.clone());
@@ -69,7 +72,7 @@ pub async fn ensure(cluster: &Cluster, name: &str) -> Result<Arc<Topic>, Refused
     let seeds = cluster.config.seeds();
     let forming = is_forming(&image, seeds.iter().map(|s| s.broker));
     if image.brokers.is_empty() || forming {
-        // Placed now, the topic would have fewer replicas than it should, for ever.
+        // If created now, the topic would permanently have too few replicas.
         return Err(Refused::new(
             ResponseError::CoordinatorNotAvailable,
             "not all brokers have registered yet",

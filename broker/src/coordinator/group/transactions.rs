@@ -1,8 +1,8 @@
-//! Offsets committed as part of a transaction, and the end of transactions in this shard.
+//! Transactional offset commits and transaction markers in the group shard.
 //!
-//! The shard is the only writer of its partition, so what the state machine of other partitions
-//! checks about transactions is checked here: a late commit must not get into the next transaction,
-//! nor a late marker end it.
+//! The shard is the only writer of its partition, so it performs the transaction checks that the
+//! state machine performs for other partitions: a late commit must not become part of the next
+//! transaction, and a late marker must not end it.
 
 use super::offsets::Committed;
 use super::request::{Answer, Confirmed, TxnCommitRequest};
@@ -12,31 +12,32 @@ use crate::coordinator::group::classic::ClassicGroup;
 use kafka_protocol::error::ResponseError;
 use std::collections::HashMap;
 
-/// First version of TxnOffsetCommit whose producers know the errors of consumers (KIP-1319).
+/// The first TxnOffsetCommit version whose producers understand the consumer group error codes
+/// (KIP-1319).
 const KNOWS_GROUPS_ERRORS: i16 = 6;
-/// Producers remembered without an open transaction.
+/// Maximum number of tracked producers before those without an open transaction are evicted.
 const IDLE_MAX: usize = 100_000;
 
-/// What is known of one producer here.
+/// The state of one producer in this shard.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Producer {
     epoch: i16,
     coordinator_epoch: i32,
-    /// Offsets wait for its marker.
+    /// Whether offsets are waiting for the producer's marker.
     open: bool,
-    /// Markers so far.
+    /// The number of markers so far.
     marks: u64,
 }
 
-/// The producers of a shard's transactions.
+/// The transactional producers of a shard.
 #[derive(Debug, Default)]
 pub struct Producers(HashMap<i64, Producer>);
 
-/// Whether offsets of a transaction may be taken.
+/// Whether a transactional offset commit may proceed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Admission {
     Go,
-    /// The coordinator has to be asked whether the transaction is under way.
+    /// The transaction coordinator must first confirm that the transaction is ongoing.
     Ask {
         marks: u64,
     },
@@ -59,7 +60,7 @@ impl Producers {
             Confirmed::No => Ok(Admission::Ask { marks: known.marks }),
             Confirmed::ForEpoch => Ok(Admission::Go),
             Confirmed::At { marks } if marks == known.marks => Ok(Admission::Go),
-            // That transaction has ended meanwhile.
+            // The verified transaction has ended in the meantime.
             Confirmed::At { .. } => Err(ResponseError::InvalidTxnState),
         }
     }
@@ -81,7 +82,7 @@ impl Producers {
         }
     }
 
-    /// Whether a marker is to be written; `Ok(false)` when it was before.
+    /// Whether a marker must be written. Returns `Ok(false)` if it is a duplicate.
     fn check_marker(&self, marker: &Marker, bumped: bool) -> Result<bool, ResponseError> {
         let Some(known) = self.0.get(&marker.producer_id) else {
             return Ok(true);
@@ -93,7 +94,8 @@ impl Producers {
             return Err(ResponseError::InvalidProducerEpoch);
         }
         if bumped && marker.producer_epoch == known.epoch {
-            // The epoch of the next transaction: either that has begun, or this one has its marker.
+            // This is the epoch of the next transaction: either that one has begun, or this one
+            // already has its marker.
             return if known.open {
                 Err(ResponseError::InvalidProducerEpoch)
             } else {
@@ -105,7 +107,7 @@ impl Producers {
 }
 
 impl GroupShard {
-    /// Takes offsets that become visible when the producer's transaction commits.
+    /// Commits offsets that become visible when the producer's transaction commits.
     pub(super) fn commit_transactional(
         &mut self,
         turn: &Turn,
@@ -220,7 +222,7 @@ mod tests {
         let mut producers = Producers::default();
         let ask = producers.admit((7, 3), Confirmed::No);
         assert_eq!(ask, Ok(Admission::Ask { marks: 0 }));
-        // The transaction ends while the coordinator is asked; old clients keep their epoch.
+        // The transaction ends during verification; old clients keep their epoch.
         producers.marked(&marker(3, 1));
         let late = producers.admit((7, 3), Confirmed::At { marks: 0 });
         assert_eq!(late, Err(ResponseError::InvalidTxnState));
@@ -240,7 +242,7 @@ mod tests {
         producers.wrote((7, 3));
         assert_eq!(producers.check_marker(&marker(4, 5), true), Ok(true));
         producers.marked(&marker(4, 5));
-        // Its answer was lost.
+        // A retry, after the response was lost.
         assert_eq!(producers.check_marker(&marker(4, 5), true), Ok(false));
         producers.wrote((7, 4));
         let late = producers.check_marker(&marker(4, 5), true);

@@ -1,9 +1,9 @@
-//! Writes the markers of transactions whose end is decided into all their partitions.
+//! Writes the markers of decided transactions to all their partitions.
 //!
-//! One task for each partition of `__transaction_state` that is led here takes ended transactions
-//! from the shard. Each transaction is a task of its own, so that one whose partition has no leader
-//! holds up no other. It goes on until every partition has its marker: only then may the producer's
-//! next transaction begin, and readers get past this one.
+//! For each partition of `__transaction_state` that this broker leads, one task fetches the decided
+//! transactions from the shard. Each transaction gets its own task, so that a partition without a
+//! leader does not delay other transactions. That task retries until every partition has its
+//! marker. Only then can the producer's next transaction begin, and consumers read past this one.
 
 use super::{Answer, Ended, Request};
 use crate::broker::Broker;
@@ -27,20 +27,20 @@ const CALL_LIMIT: Duration = Duration::from_secs(10);
 const RETRY_MIN: Duration = Duration::from_millis(10);
 const RETRY_MAX: Duration = Duration::from_millis(500);
 
-/// The end of a transaction, for any of its partitions.
+/// The marker that ends a transaction, for any of its partitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TxnMarker {
     pub producer_id: i64,
     pub producer_epoch: i16,
     pub coordinator_epoch: i32,
     pub commit: bool,
-    /// The epoch is that of the producer's next transaction.
+    /// Whether the epoch is that of the producer's next transaction.
     pub bumped: bool,
 }
 
-/// Sends markers for the transactions coordinated here, until `stop`.
+/// Sends the markers of the transactions that this broker coordinates, until `stop`.
 pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
-    // Dropped with this task, which ends all of them.
+    // Dropping the set with this task aborts all its tasks.
     let mut takers = JoinSet::new();
     let mut of_partition = HashMap::new();
     loop {
@@ -59,7 +59,8 @@ pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
     }
 }
 
-/// Takes what ends in one partition, until the shard is lost.
+/// Fetches the decided transactions of one partition and sends their markers, until the shard is
+/// lost.
 async fn take(broker: Arc<Broker>, partition: i32) {
     let mut sending = JoinSet::new();
     loop {
@@ -69,7 +70,7 @@ async fn take(broker: Arc<Broker>, partition: i32) {
         let ended = match request.await {
             Ok(Answer::Ended(ended)) => ended,
             Ok(_) => continue,
-            // What is under way ends here too: the next coordinator begins anew.
+            // This also aborts the sends in flight; the next coordinator starts them again.
             Err(_) => return,
         };
         for one in ended {
@@ -79,7 +80,7 @@ async fn take(broker: Arc<Broker>, partition: i32) {
     }
 }
 
-/// Writes all markers of one transaction and tells the shard.
+/// Writes all markers of one transaction and reports completion to the shard.
 async fn send(broker: Arc<Broker>, shard: i32, ended: Ended) {
     let marker = TxnMarker {
         producer_id: ended.identity.0,
@@ -96,7 +97,7 @@ async fn send(broker: Arc<Broker>, shard: i32, ended: Ended) {
             Sent::Replaced => {
                 tracing::info!(
                     transactional_id = ended.id,
-                    "another coordinator has taken over the end of a transaction"
+                    "another coordinator has taken over writing the transaction markers"
                 );
                 return;
             }
@@ -105,7 +106,7 @@ async fn send(broker: Arc<Broker>, shard: i32, ended: Ended) {
             tracing::debug!(
                 transactional_id = ended.id,
                 ?left,
-                "markers are tried again"
+                "retrying transaction markers"
             );
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(RETRY_MAX);
@@ -115,14 +116,14 @@ async fn send(broker: Arc<Broker>, shard: i32, ended: Ended) {
         id: ended.id,
         identity: ended.identity,
     };
-    // Lost with the shard: then it is sent again by the next one.
+    // If the shard is lost, the next coordinator sends the markers again.
     let _ = broker.transactions.call_partition(shard, marked).await;
 }
 
 enum Sent {
-    /// Partitions still without a marker.
+    /// The partitions that still lack a marker.
     Left(Vec<(String, i32)>),
-    /// A coordinator of a later epoch has written markers.
+    /// A coordinator with a later epoch has written markers.
     Replaced,
 }
 
@@ -132,7 +133,7 @@ async fn send_once(broker: &Broker, marker: TxnMarker, partitions: Vec<(String, 
     for partition in partitions {
         match leader(&broker.cluster, &partition) {
             Ok(Some(leader)) => by_leader.entry(leader).or_default().push(partition),
-            // The topic is gone, and its part of the transaction with it.
+            // The topic was deleted, and its part of the transaction with it.
             Ok(None) => {}
             Err(()) => left.push(partition),
         }
@@ -147,9 +148,14 @@ async fn send_once(broker: &Broker, marker: TxnMarker, partitions: Vec<(String, 
         for (partition, outcome) in partitions.into_iter().zip(outcomes) {
             match outcome {
                 Ok(()) => {}
-                // The producer has a later epoch there: the transaction was ended by other means.
+                // The partition has a later producer epoch, so the transaction was ended by other
+                // means.
                 Err(ResponseError::InvalidProducerEpoch) => {
-                    tracing::warn!(?partition, ?marker, "the transaction has ended already");
+                    tracing::warn!(
+                        ?partition,
+                        ?marker,
+                        "skipping marker: the transaction has already ended"
+                    );
                 }
                 Err(ResponseError::TransactionCoordinatorFenced) => return Sent::Replaced,
                 Err(_) => left.push(partition),
@@ -159,7 +165,8 @@ async fn send_once(broker: &Broker, marker: TxnMarker, partitions: Vec<(String, 
     Sent::Left(left)
 }
 
-/// `Ok(None)` when the partition does not exist any more, `Err` when its leader is not known now.
+/// Returns `Ok(None)` if the partition no longer exists, and `Err` if its leader is currently
+/// unknown.
 fn leader(cluster: &Cluster, (topic, partition): &(String, i32)) -> Result<Option<BrokerId>, ()> {
     let image = cluster.metadata.load();
     let known = image.topic(topic).and_then(|t| {
@@ -171,7 +178,7 @@ fn leader(cluster: &Cluster, (topic, partition): &(String, i32)) -> Result<Optio
             let leader = cluster.node.leader_of(meta.group).ok_or(())?;
             Ok(Some(leader.leader))
         }
-        // Old metadata may not know a topic that is there.
+        // Stale metadata may lack a topic that exists.
         None if cluster.node.metadata_is_current() => Ok(None),
         None => Err(()),
     }
@@ -203,7 +210,7 @@ async fn write_at(
         .unwrap_or_else(|error| vec![Err(error); count])
 }
 
-/// Writes a marker into partitions this broker leads; the outcome of each, in order.
+/// Writes a marker to partitions that this broker leads, and returns the outcome for each in order.
 pub async fn write(
     broker: &Broker,
     marker: TxnMarker,
@@ -254,7 +261,8 @@ async fn write_one(broker: &Broker, marker: TxnMarker, topic: &str, partition: i
     }
 }
 
-/// Markers for committed offsets go through the groups' coordinator, which writes alone there.
+/// Markers for committed offsets go through the group coordinator, which is the only writer of its
+/// partitions.
 async fn write_offsets(broker: &Broker, marker: TxnMarker, partition: i32) -> Outcome {
     let request = group::Request::EndTransaction {
         marker: Marker {

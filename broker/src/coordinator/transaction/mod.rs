@@ -1,10 +1,10 @@
-//! Transactions: the shard of a partition of `__transaction_state`.
+//! The transaction coordinator: the shard of one partition of `__transaction_state`.
 //!
-//! [`TransactionShard`] owns the transactional ids that fall on its partition; [`state`] has the
-//! rules for one of them, `records` the formats on disk. Ends that are decided are handed to
-//! whoever asks with [`Request::TakeEnded`]: `markers` does, which writes the markers and comes
-//! back with [`Request::Marked`]. A decision is only handed out once it is committed, like any
-//! other answer.
+//! [`TransactionShard`] owns the transactional ids that map to its partition. [`state`] has the
+//! state machine of one id, and `records` the stored formats. `markers` fetches the decided commits
+//! and aborts with [`Request::TakeEnded`], writes their markers, and reports back with
+//! [`Request::Marked`]. Like any other response, a decision is returned only after it is committed
+//! to the log.
 
 pub mod markers;
 pub mod records;
@@ -22,8 +22,8 @@ use kafka_protocol::error::ResponseError;
 use state::{Ending, Identity, State, TopicPartition, Transaction};
 use std::collections::HashMap;
 
-/// How long a producer's next transaction waits for the end of the one before, until it is told to
-/// ask again.
+/// How long a producer's next transaction waits for the previous one to complete before the
+/// producer is asked to retry.
 const PATIENCE_MS: i64 = 100;
 
 /// Settings of the transaction coordinator.
@@ -48,19 +48,20 @@ impl TransactionConfig {
 pub struct TransactionShard {
     config: TransactionConfig,
     transactions: HashMap<String, Transaction>,
-    /// When a transaction under way times out, or an idle id is forgotten.
+    /// When an ongoing transaction times out, or an idle id expires.
     timers: Timers<String>,
-    /// Ends that are decided and not yet handed out.
+    /// Decided transactions that the marker sender has not fetched yet.
     ended: Vec<Ended>,
-    /// Who waits for them.
+    /// The marker sender's parked request.
     taker: Option<Token>,
-    /// Partitions of transactions that begin once the one before has its markers, by id.
+    /// Requests to add partitions that wait for the previous transaction's markers, by
+    /// transactional id.
     early: HashMap<String, Vec<Early>>,
-    /// When those are told to ask again.
+    /// When the deferred requests fail with a retriable error.
     patience: Timers<String>,
 }
 
-/// What is to be added to a transaction that cannot begin yet.
+/// A request to add partitions to a transaction that cannot begin yet.
 struct Early {
     token: Token,
     owner: Identity,
@@ -80,7 +81,7 @@ impl TransactionShard {
         }
     }
 
-    /// Writes an id's state down, and sets its timer or hands out its end.
+    /// Writes an id's state, and either sets its timer or passes its decision to the marker sender.
     fn settle(&mut self, turn: &Turn, id: &str, effects: &mut Effects<Answer>) {
         let Some(transaction) = self.transactions.get(id) else {
             return;
@@ -151,7 +152,7 @@ impl TransactionShard {
             }
             (Some(t), fresh) => match t.init(timeout_ms, expected, fresh, turn.now_ms) {
                 Ok(Some(identity)) => Ok(identity),
-                // It has been fenced, and its transaction is being aborted.
+                // The producer was fenced, and its transaction is being aborted.
                 Ok(None) => Err(ResponseError::ConcurrentTransactions),
                 Err(error) => return Answer::Identity(Err(error)),
             },
@@ -160,8 +161,8 @@ impl TransactionShard {
         Answer::Identity(result)
     }
 
-    /// Gives an id whose epochs an abort by the coordinator has used up another producer id. False
-    /// when a fresh one is needed.
+    /// Assigns a new producer id if an abort by the coordinator has exhausted the epochs. Returns
+    /// `false` if the caller must supply a fresh producer id.
     fn renew(
         &mut self,
         turn: &Turn,
@@ -190,7 +191,7 @@ impl TransactionShard {
         Answer::Added(results.collect())
     }
 
-    /// Whoever is early is answered later.
+    /// Adds partitions, or defers the request while the previous transaction is still completing.
     fn add_in_time(
         &mut self,
         turn: &Turn,
@@ -256,7 +257,7 @@ impl TransactionShard {
             Ok(Ending::Begin) => {
                 let identity = t.end(commit, version, fresh_producer_id, turn.now_ms);
                 if t.partitions.is_empty() {
-                    // Nobody has to be told.
+                    // There are no partitions to write markers to.
                     t.complete(turn.now_ms);
                 }
                 self.settle(turn, id, effects);
@@ -294,7 +295,8 @@ impl TransactionShard {
 
     fn list(&self, turn: &Turn, filters: &Filters) -> Vec<Described> {
         let matches = |t: &&Described| {
-            // As in Kafka, what has ended grows older, and ids without a transaction are oldest.
+            // As in Kafka, completed transactions keep aging, and ids without a transaction are the
+            // oldest.
             let age = turn.now_ms - t.start_ms.unwrap_or(-1);
             (filters.states.is_empty() || filters.states.iter().any(|s| s == t.state))
                 && (filters.producer_ids.is_empty() || filters.producer_ids.contains(&t.identity.0))
@@ -421,7 +423,7 @@ impl Shard for TransactionShard {
                 tracing::info!(
                     transactional_id = id,
                     producer_id = t.producer_id,
-                    "a transaction ran out of its {} ms and is aborted",
+                    "aborting transaction that exceeded its timeout of {} ms",
                     t.timeout_ms
                 );
                 t.fence(turn.now_ms);

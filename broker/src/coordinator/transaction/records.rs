@@ -18,10 +18,10 @@ fn key(id: &str) -> Bytes {
     key.finish()
 }
 
-/// The transactional id a key names; `None` for keys of other kinds.
+/// The transactional id in a key; `None` for keys of other types.
 ///
 /// # Errors
-/// When it is cut or not UTF-8.
+/// Fails if the key is truncated or not UTF-8.
 pub fn read_key(bytes: &[u8]) -> Result<Option<String>, Malformed> {
     let mut reader = Reader::new(bytes);
     match reader.i16()? {
@@ -30,7 +30,7 @@ pub fn read_key(bytes: &[u8]) -> Result<Option<String>, Malformed> {
     }
 }
 
-/// Forgets a transactional id.
+/// The tombstone of a transactional id.
 pub fn tombstone(id: &str) -> NewRecord {
     NewRecord {
         key: key(id),
@@ -38,7 +38,7 @@ pub fn tombstone(id: &str) -> NewRecord {
     }
 }
 
-/// A transactional id's present state.
+/// The record of a transactional id's current state.
 pub fn record(id: &str, transaction: &Transaction) -> NewRecord {
     let t = transaction;
     let mut value = Writer::versioned(VALUE);
@@ -84,21 +84,21 @@ pub fn record(id: &str, transaction: &Transaction) -> NewRecord {
     }
 }
 
-/// Reads a value.
+/// Decodes a value.
 ///
 /// # Errors
-/// When it is cut, or of a version or state that is not known.
+/// Fails if the value is truncated, or has an unknown version or state.
 pub fn read_value(bytes: &[u8]) -> Result<Transaction, Malformed> {
     let mut reader = Reader::new(bytes);
     let version = reader.i16()?;
     if !(0..=VALUE).contains(&version) {
-        return Err(Malformed("a value of an unknown version"));
+        return Err(Malformed("unknown value version"));
     }
     let flexible = version >= 1;
     let mut t = Transaction::new(reader.i64()?, 0, 0);
     t.epoch = reader.i16()?;
     t.timeout_ms = reader.i32()?;
-    t.state = State::from_id(reader.i8()?).ok_or(Malformed("an unknown transaction state"))?;
+    t.state = State::from_id(reader.i8()?).ok_or(Malformed("unknown transaction state"))?;
     let topics = reader.nullable_array_of(flexible, |reader| {
         let topic = reader.string(flexible)?;
         let partitions = reader.array_of(flexible, Reader::i32)?;

@@ -1,4 +1,4 @@
-//! Asks the coordinator of a transactional id, wherever it is.
+//! Requests to a transactional id's coordinator, which may be on another broker.
 
 use super::state::{Identity, TopicPartition};
 use super::{Answer, Request, TransactionShard};
@@ -9,13 +9,13 @@ use kafka_protocol::error::ResponseError;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long one call to another broker may take.
+/// Timeout for one call to another broker.
 const CALL_LIMIT: Duration = Duration::from_secs(5);
 const RETRY_MIN: Duration = Duration::from_millis(2);
 const RETRY_MAX: Duration = Duration::from_millis(50);
 
-/// Pauses between questions to a coordinator that is moving, or still ending the transaction
-/// before.
+/// Backoff between requests to a coordinator that is moving or is still completing the previous
+/// transaction.
 pub struct Retry {
     pause: Duration,
     deadline: Instant,
@@ -29,7 +29,8 @@ impl Retry {
         }
     }
 
-    /// Waits when `error` will pass; false when there is no use or no time.
+    /// Sleeps before a retry if `error` is transient. Returns `false` if it is not, or if the
+    /// deadline would pass.
     pub async fn after(&mut self, error: ResponseError) -> bool {
         if !is_passing(error) || Instant::now() + self.pause >= self.deadline {
             return false;
@@ -40,8 +41,8 @@ impl Retry {
     }
 }
 
-/// Adds partitions to a transaction, or with `verify_only` looks whether they are part of it; the
-/// outcome of each, in order.
+/// Adds partitions to a transaction or, with `verify_only`, checks that they are part of it.
+/// Returns the outcome for each in order.
 pub async fn add(
     transactions: &Coordinator<TransactionShard>,
     id: &str,
@@ -55,7 +56,7 @@ pub async fn add(
         .unwrap_or_else(|error| vec![Err(error); count])
 }
 
-/// Whether the coordinator will answer otherwise soon.
+/// Whether the error is transient, so that a retry may succeed soon.
 pub fn is_passing(error: ResponseError) -> bool {
     matches!(
         error,
@@ -104,7 +105,7 @@ async fn add_anywhere(
     peer_calls::call(cluster, leader, call, count, CALL_LIMIT).await
 }
 
-/// Answers another broker's call.
+/// Handles a call from another broker.
 pub async fn add_here(
     transactions: &Coordinator<TransactionShard>,
     add: AddPartitions,
@@ -122,7 +123,7 @@ pub async fn add_here(
     .await
 }
 
-/// As [`add`], once, when this broker is the coordinator.
+/// Like [`add`], without retries, when this broker is the coordinator.
 pub async fn add_local(
     transactions: &Coordinator<TransactionShard>,
     id: &str,

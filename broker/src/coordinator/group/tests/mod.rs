@@ -1,4 +1,5 @@
-//! The group shard without a broker: requests in, answers and records out, and time as it is told.
+//! Tests the group shard without a broker: requests in, responses and records out, with a simulated
+//! clock.
 
 mod offsets;
 mod random;
@@ -26,7 +27,7 @@ fn config() -> GroupConfig {
     }
 }
 
-/// What one turn has written and answered.
+/// The writes and responses of one uncommitted turn.
 struct Under {
     writes: Vec<NewRecord>,
     answers: Vec<(Token, Answer)>,
@@ -80,7 +81,7 @@ impl World {
         });
     }
 
-    /// Asks; the answer comes with a later [`World::commit`].
+    /// Submits a request. The response arrives with a later [`World::commit`].
     fn ask(&mut self, request: Request) -> Token {
         let token = Token(self.asked);
         self.asked += 1;
@@ -88,13 +89,13 @@ impl World {
         token
     }
 
-    /// The first `turns` turns under way are committed, their answers let out.
+    /// Commits the first `turns` in-flight turns and releases their responses.
     fn commit(&mut self, turns: usize) {
         for under in self.under_way.drain(..turns.min(self.under_way.len())) {
             self.log.extend(under.writes);
             for (token, answer) in under.answers {
                 let twice = self.answered.insert(token, answer);
-                assert!(twice.is_none(), "{token:?} is answered twice");
+                assert!(twice.is_none(), "{token:?} got two responses");
             }
         }
     }
@@ -103,14 +104,14 @@ impl World {
         self.commit(usize::MAX);
     }
 
-    /// Asks, commits everything, and takes the answer if there is one already.
+    /// Submits a request, commits everything, and returns the response if there is one.
     fn call(&mut self, request: Request) -> Option<Answer> {
         let token = self.ask(request);
         self.commit_all();
         self.answered.remove(&token)
     }
 
-    /// Lets time pass, with every timer on its own time.
+    /// Advances the clock, firing each timer at its deadline.
     fn advance(&mut self, ms: i64) {
         let until = self.now_ms + ms;
         while let Some(at) = self.shard.next_deadline().filter(|at| *at <= until) {
@@ -135,7 +136,7 @@ impl World {
         shard
     }
 
-    /// Another broker takes over: what is not committed is lost, and so is who waits.
+    /// Fails over to another broker. Uncommitted writes and waiting requests are lost.
     fn fail_over(&mut self) {
         self.under_way.clear();
         self.shard = self.replayed();
@@ -208,23 +209,23 @@ fn commit_request(member: &str, generation: i32, offset: i64) -> CommitRequest {
 fn joined(answer: Option<Answer>) -> JoinGroupResponse {
     match answer {
         Some(Answer::Join(response)) => response,
-        other => panic!("no answer to a JoinGroup: {other:?}"),
+        other => panic!("no JoinGroup response: {other:?}"),
     }
 }
 
 fn synced(answer: Option<Answer>) -> SyncGroupResponse {
     match answer {
         Some(Answer::Sync(response)) => response,
-        other => panic!("no answer to a SyncGroup: {other:?}"),
+        other => panic!("no SyncGroup response: {other:?}"),
     }
 }
 
-/// Whether a commit was taken.
+/// The outcome of a commit.
 fn committed(answer: Option<Answer>) -> Result<(), ResponseError> {
     match answer {
         Some(Answer::Committed(Ok(topics))) => topics[0].1[0].1,
         Some(Answer::Committed(Err(error))) => Err(error),
-        other => panic!("no answer to an OffsetCommit: {other:?}"),
+        other => panic!("no OffsetCommit response: {other:?}"),
     }
 }
 
@@ -237,7 +238,7 @@ fn heartbeat(world: &mut World, member: &str, generation: i32) -> Result<(), Res
     });
     match answer {
         Some(Answer::Done(result)) => result,
-        other => panic!("no answer to a Heartbeat: {other:?}"),
+        other => panic!("no Heartbeat response: {other:?}"),
     }
 }
 
@@ -252,11 +253,11 @@ fn fetch(world: &mut World) -> Option<i64> {
             let committed = topics[0].1[0].committed.as_ref();
             committed.map(|c| c.offset)
         }
-        other => panic!("no answer to an OffsetFetch: {other:?}"),
+        other => panic!("no OffsetFetch response: {other:?}"),
     }
 }
 
-/// Brings `members` (whose ids they are) together in a stable group; the generation.
+/// Forms a stable group with these member ids, and returns its generation.
 fn form(world: &mut World, members: &[&str]) -> i32 {
     let mut tokens = Vec::new();
     for member in members {

@@ -1,4 +1,4 @@
-//! How offsets end: retention, deleted topics, deleted groups.
+//! Offset removal: retention, deleted topics and deleted groups.
 
 use super::*;
 use crate::metadata::Topic;
@@ -29,7 +29,10 @@ fn offsets_without_a_group_expire_after_their_own_commit() {
     assert_eq!(fetch(&mut world), Some(6));
     world.advance(DAY_MS + 700_000);
     assert_eq!(fetch(&mut world), None);
-    assert!(world.shard.groups.is_empty(), "the group went along");
+    assert!(
+        world.shard.groups.is_empty(),
+        "the group is removed with its offsets"
+    );
     assert_eq!(world.replayed().offsets.len(), 0);
 }
 
@@ -39,14 +42,14 @@ fn a_groups_offsets_expire_when_it_has_been_empty_for_long() {
     let generation = form(&mut world, &["a"]);
     let answer = world.call(Request::Commit(commit_request("a", generation, 5)));
     assert_eq!(committed(answer), Ok(()));
-    // As long as it has members nothing expires, however old.
+    // Offsets of a non-empty group never expire, however old they are.
     for _ in 0..2_500 {
         world.advance(9_000_000 / 1_000);
         assert_eq!(heartbeat(&mut world, "a", generation), Ok(()));
     }
     world.now_ms += 20 * DAY_MS;
     assert_eq!(fetch(&mut world), Some(5));
-    // Its session has run out: from now on it is empty.
+    // The member's session expires, so the group is empty from now on.
     world.advance(60_000);
     world.commit_all();
     assert_eq!(world.state(), State::Empty);
@@ -80,7 +83,7 @@ fn a_deleted_topics_offsets_go_and_others_stay() {
     let mut deletions = 0;
     let mut image = |topics: &[(&str, u128)]| {
         let mut image = MetadataImage::default();
-        // Something is deleted each time, here or elsewhere.
+        // Each image has a new deletion, of this topic or another.
         deletions += 1;
         for group in 0..deletions {
             image.deleted.insert(GroupId(group), "gone-0");
@@ -105,11 +108,11 @@ fn a_deleted_topics_offsets_go_and_others_stay() {
         world.turn(Shard::metadata_changed);
         fetch(&mut world)
     };
-    // A topic that was never seen is no deleted topic.
+    // A topic that was never seen does not count as deleted.
     assert_eq!(see(&[]), Some(5));
     assert_eq!(see(&[("t", 1), ("u", 2)]), Some(5));
     assert_eq!(see(&[("t", 1)]), Some(5));
-    // Deleted and made anew between two looks.
+    // Deleted and recreated between two images.
     assert_eq!(see(&[("t", 3)]), None);
 }
 
@@ -143,7 +146,7 @@ fn metadata_that_is_too_long_is_refused_alone() {
     let large = Err(ResponseError::OffsetMetadataTooLarge);
     assert_eq!(committed(answer), large);
     assert!(world.log.is_empty());
-    // Characters count, as long as a record can hold their bytes.
+    // The limit is in characters, provided that the bytes fit in a record.
     let mut commit = |max, metadata: String| {
         world.shard.config.metadata_max_chars = max;
         let mut request = commit_request("", -1, 5);

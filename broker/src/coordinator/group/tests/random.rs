@@ -1,4 +1,4 @@
-//! Members that come, go, stop, return and commit at random, under coordinators that fail at
+//! Members join, leave, stall, restart and commit at random, while the coordinator fails over at
 //! random.
 
 use super::*;
@@ -6,19 +6,19 @@ use proptest::prelude::*;
 use std::collections::HashMap;
 
 const CLIENTS: usize = 4;
-/// The last one is static.
+/// The index of the static member.
 const STATIC: usize = 3;
 const PARTITIONS: usize = 5;
 
 #[derive(Debug, Clone)]
 enum Step {
-    /// Does what a client would do next: join, sync, or send a heartbeat.
+    /// Performs the client's next step: join, sync or heartbeat.
     Act(usize),
     Commit(usize),
-    /// With the generation before, as one that has slept.
+    /// Commits with the previous generation, like a client that was paused.
     CommitStale(usize),
     Leave(usize),
-    /// Forgets everything, as after a restart.
+    /// Loses all state, as after a restart.
     Restart(usize),
     Settle(usize),
     Advance(i64),
@@ -44,7 +44,7 @@ enum Waiting {
     Join,
     Sync,
     Heartbeat,
-    /// Offset, and the newest completed generation when it was asked.
+    /// The offset, and the newest completed generation when the commit was sent.
     Commit {
         offset: i64,
         generation: i32,
@@ -57,7 +57,7 @@ enum Waiting {
 struct Client {
     member: String,
     generation: i32,
-    /// Members to assign to, when it leads.
+    /// The members to assign partitions to, if this client is the leader.
     to_assign: Option<Vec<String>>,
     joined: bool,
     stable: bool,
@@ -69,11 +69,12 @@ struct Run {
     clients: Vec<Client>,
     made: usize,
     next_offset: i64,
-    /// Greatest offset whose commit was acknowledged.
+    /// The greatest offset whose commit was acknowledged.
     acknowledged: i64,
-    /// Newest generation any member has an assignment of.
+    /// The newest generation for which any member has an assignment.
     newest: i32,
-    /// Who got which partition in each generation; a static member by its name.
+    /// The owner of each partition in each generation. A static member is identified by its
+    /// instance id.
     owners: HashMap<(i32, u8), String>,
 }
 
@@ -182,7 +183,7 @@ impl Run {
                 self.world.fail_over();
                 for client in &mut self.clients {
                     if client.waiting.take().is_some() {
-                        // NOT_COORDINATOR: it tries again.
+                        // The client gets NOT_COORDINATOR and retries.
                         client.joined &= client.stable;
                     }
                 }
@@ -287,8 +288,8 @@ impl Run {
             Some(Group::Classic(group)) => group,
             _ => return,
         };
-        // While they join, those that have not joined yet do not count; a static member keeps its
-        // place.
+        // During a rebalance, members that have not rejoined do not count, and a static member
+        // stays in the group.
         if matches!(group.state, State::CompletingRebalance | State::Stable) {
             let dynamic = group.members.values().filter(|m| m.instance_id.is_none());
             assert!(dynamic.count() <= self.world.config.max_size);
@@ -304,12 +305,12 @@ impl Run {
         if let Some(leader) = &group.leader {
             assert!(
                 group.members.contains_key(leader),
-                "{leader} leads and is gone"
+                "leader {leader} is not a member"
             );
         }
     }
 
-    /// What is committed is what the log gives back, and no acknowledged commit is lost.
+    /// The committed state equals the replayed log, and no acknowledged commit is lost.
     fn compare_with_log(&mut self) {
         self.world.commit_all();
         self.receive();
@@ -325,7 +326,7 @@ impl Run {
             panic!("the group is stored");
         };
         if live.state == State::Stable && live.generation == stored.generation {
-            // Members that only joined again may say more than what is stored.
+            // A member that has only rejoined may have metadata that is not stored yet.
             let ids: Vec<_> = live.members.keys().collect();
             assert_eq!(ids, stored.members.keys().collect::<Vec<_>>());
             for (id, member) in &live.members {
@@ -334,13 +335,13 @@ impl Run {
         }
     }
 
-    /// Nobody says anything any more: everyone who waits is answered, and the group is empty.
+    /// Once all clients stop, every waiting request gets a response and the group becomes empty.
     fn fall_silent(&mut self) {
         self.world.advance(3_600_000);
         self.world.commit_all();
         self.receive();
         for client in &self.clients {
-            assert_eq!(client.waiting, None, "parked for ever");
+            assert_eq!(client.waiting, None, "parked forever");
         }
         if let Some(Group::Classic(group)) = self.world.shard.groups.get(GROUP) {
             assert_eq!((group.state, group.members.len()), (State::Empty, 0));
@@ -349,7 +350,7 @@ impl Run {
         assert_eq!(
             self.world.shard.timers.len(),
             1,
-            "only the look for expired offsets"
+            "only the offset expiry timer remains"
         );
     }
 }

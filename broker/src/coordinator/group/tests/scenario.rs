@@ -1,4 +1,4 @@
-//! What Kafka's classic protocol promises, one rule at a time.
+//! The guarantees of Kafka's classic protocol, one per test.
 
 use super::*;
 
@@ -8,14 +8,14 @@ fn a_new_member_first_gets_an_id() {
     let answer = joined(world.call(Request::Join(join_request("", None))));
     assert_eq!(answer.error_code, ResponseError::MemberIdRequired.code());
     assert_eq!(&*answer.member_id, "m-new");
-    assert!(world.log.is_empty(), "nothing worth keeping has happened");
+    assert!(world.log.is_empty(), "nothing needs to be stored yet");
     let token = world.ask(Request::Join(join_request("m-new", None)));
     world.advance(3_000);
     world.commit_all();
     let answer = joined(world.answered.remove(&token));
     assert_eq!((answer.error_code, answer.generation_id), (0, 1));
     assert_eq!((&*answer.leader, answer.members.len()), ("m-new", 1));
-    // An id that was never given out.
+    // An id that was never issued.
     let answer = joined(world.call(Request::Join(join_request("other", None))));
     assert_eq!(answer.error_code, ResponseError::UnknownMemberId.code());
 }
@@ -54,7 +54,7 @@ fn assignments_leave_when_their_record_is_committed() {
     let mut world = World::new(config());
     let generation = form(&mut world, &["a", "b"]);
     assert_eq!((generation, world.log.len()), (1, 1));
-    // Again, from the stable group: nothing is written.
+    // A repeated SyncGroup in a stable group writes nothing.
     let answer = synced(world.call(Request::Sync(sync_request("b", generation, &[]))));
     assert_eq!(&answer.assignment[..], b"assigned");
     assert_eq!(heartbeat(&mut world, "a", generation), Ok(()));
@@ -86,7 +86,7 @@ fn a_member_that_does_not_join_again_in_time_is_left_out() {
     let mut changed = join_request("a", None);
     changed.protocols = vec![("range".to_owned(), subscription("u"))];
     let token = world.ask(Request::Join(changed));
-    // It lives, and yet does not join.
+    // Member `b` sends heartbeats but does not rejoin.
     for _ in 0..4 {
         world.advance(5_000);
         let _ = heartbeat(&mut world, "b", generation);
@@ -153,7 +153,7 @@ fn after_a_fail_over_members_have_a_whole_session() {
     world.advance(9_000);
     assert_eq!(heartbeat(&mut world, "a", generation), Ok(()));
     world.advance(1_001);
-    assert_eq!(world.group().members.len(), 1, "b was silent");
+    assert_eq!(world.group().members.len(), 1, "b sent no heartbeat");
 }
 
 #[test]
@@ -174,7 +174,7 @@ fn a_static_member_comes_back_without_a_rebalance() {
         let answer = joined(world.call(Request::Join(join.clone())));
         assert_eq!((answer.error_code, answer.generation_id), (0, generation));
         if version >= 9 {
-            // It leads, and is told that there is nothing to assign (KIP-814).
+            // The member is the leader, and is asked to skip the assignment (KIP-814).
             assert!(answer.skip_assignment && answer.leader == answer.member_id);
             assert_eq!(answer.members.len(), 1);
         } else {
@@ -188,7 +188,7 @@ fn a_static_member_comes_back_without_a_rebalance() {
         ))));
         assert_eq!(&own.assignment[..], b"mine");
     }
-    // Whoever uses an old id under this name is fenced, here and on the next coordinator.
+    // An old member id with this instance id is fenced, also after a failover.
     for _ in 0..2 {
         let mut stale = commit_request("i-1", generation, 1);
         stale.instance_id = Some("i".to_owned());
@@ -196,7 +196,7 @@ fn a_static_member_comes_back_without_a_rebalance() {
         assert_eq!(committed(world.call(Request::Commit(stale))), fenced);
         world.fail_over();
     }
-    // An administrator removes it by its name.
+    // An administrator removes the member by its instance id.
     let answer = world.call(Request::Leave {
         group: GROUP.to_owned(),
         members: vec![Leaving {
