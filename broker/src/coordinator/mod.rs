@@ -11,7 +11,7 @@
 //! 1. `task` notices that this broker is the partition's leader and is ready, and creates an empty
 //!    shard. `load` replays every committed record of the partition in order ([`Shard::replay`],
 //!    [`Shard::replay_marker`]; compaction may have left only the last record of a key), then calls
-//!    [`Shard::loaded`]. Requests that arrive meanwhile wait briefly ([`PATIENCE`]), and get
+//!    [`Shard::loaded`]. Requests that arrive meanwhile wait briefly ([`ACTIVATION_WAIT`]), and get
 //!    [`Unavailable::Loading`] if loading takes longer.
 //! 2. [`Coordinator::call`] puts requests into a bounded queue. In one *turn*, the task passes the
 //!    queued requests to [`Shard::handle`], or calls [`Shard::tick`] if [`Shard::next_deadline`]
@@ -41,7 +41,7 @@
 //!   and calls the shard again.
 //! * KIP-848 groups are in the same shard as classic groups, because both share
 //!   `__consumer_offsets` and its offsets. They have a module next to `group/classic`, and their
-//!   own variants of `group::Request` and `group::Answer`.
+//!   own variants of `group::Request` and `group::GroupResponse`.
 //! * Committed offsets of both protocols, including pending transactional offsets, are in
 //!   `group/offsets.rs`.
 
