@@ -117,7 +117,7 @@ trait Changes: Request<Response: Default> {
 /// The reason why a change was rejected, according to the response.
 fn refusal(told: Option<(i16, &Option<StrBytes>)>) -> Option<String> {
     let Some((code, message)) = told else {
-        return Some("no response was sent to the client".to_owned());
+        return Some("the client was told nothing".to_owned());
     };
     let error = ResponseError::try_from_code(code)?;
     Some(match message {
