@@ -3,7 +3,7 @@
 
 use regex::{Regex, RegexBuilder};
 
-/// Bound of a compiled pattern.
+/// Maximum size of a compiled pattern.
 const COMPILED_BYTES_MAX: usize = 1 << 20;
 
 /// The characters of the names that a pattern is matched against.
@@ -14,17 +14,17 @@ pub enum Names {
     Unicode,
 }
 
-/// Compiles a pattern that has to match a whole name, as in Kafka. Matching takes linear time.
+/// Compiles a pattern that must match a whole name, as in Kafka. Matching takes linear time.
 ///
 /// # Errors
-/// When the pattern is invalid or too large.
+/// Fails if the pattern is invalid or too large.
 pub fn compile(pattern: &str, names: Names) -> Result<Regex, regex::Error> {
     let build = |pattern: &str| {
         let mut builder = RegexBuilder::new(pattern);
         builder.size_limit(COMPILED_BYTES_MAX).build()
     };
     let pattern = translate(pattern, names);
-    // By itself first, so that it cannot reach out of the group that it is put into.
+    // Validate the pattern on its own first, so that it cannot escape the enclosing group.
     build(&pattern)?;
     build(&format!("^(?:{pattern})$"))
 }

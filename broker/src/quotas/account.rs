@@ -1,30 +1,30 @@
-//! Who shares a limit.
+//! The entities that share a quota.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::net::IpAddr;
 
-/// Longer client ids are kept by their beginning and a hash: a client may have a new one of 32 KiB
-/// in each request.
+/// Longer client IDs are stored as a prefix and a hash, because a client may send a new one of 32
+/// KiB in each request.
 const CLIENT_BYTES_MAX: usize = 255;
 
-/// Whose use is counted together on one broker.
+/// The clients whose usage is counted together on one broker.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Account {
-    /// All client ids of a user.
+    /// All client IDs of a user.
     User(String),
-    /// One client id of one user.
+    /// One client ID of one user.
     UserAndClient(String, String),
-    /// A client id, whoever uses it.
+    /// One client ID, across all users.
     Client(String),
-    /// Who connects from there.
+    /// All connections from an address.
     Address(IpAddr),
-    /// Who connects by that listener.
+    /// All connections to a listener.
     Listener(String),
-    /// Who connects at all.
+    /// All connections to the broker.
     Everybody,
 }
 
-/// A client id as accounts have it.
+/// Shortens a client ID to the form that entities store.
 pub fn kept(client: &str) -> String {
     if client.len() <= CLIENT_BYTES_MAX {
         return client.to_owned();
@@ -36,7 +36,7 @@ pub fn kept(client: &str) -> String {
 }
 
 impl Account {
-    /// By names that say what they are, for people and metrics.
+    /// The entity as label names and values, for logs and metrics.
     pub fn parts(&self) -> Vec<(&'static str, String)> {
         match self {
             Account::User(user) => vec![("user", user.clone())],

@@ -1,4 +1,4 @@
-//! What one request takes of its client's quotas.
+//! One request's usage of its client's quotas.
 
 use super::account::Account;
 use super::ledger::{Beyond, Charged, Ledger};
@@ -8,15 +8,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Hundredths of a thread in the nanoseconds of a second.
+/// Converts nanoseconds per second to percent of a thread.
 const PERCENT_A_NANOSECOND: f64 = 100.0 / 1e9;
 
-/// Whoever answers the request charges to it.
+/// The quota usage of one request, charged by its handler.
 pub struct Bill {
     ledger: Arc<Ledger>,
     user: Principal,
     client: String,
-    /// The longest pause of all that was charged.
+    /// The longest throttle time of all charges.
     pause_ms: AtomicU64,
 }
 
@@ -30,19 +30,19 @@ impl Bill {
         }
     }
 
-    /// How long the client's connection is not read, for all that was charged so far; never more
-    /// than fits into an `i32`.
+    /// How long the client's connection is not read, given the charges so far. Always fits in an
+    /// `i32`.
     pub fn pause_ms(&self) -> u64 {
         self.pause_ms.load(Ordering::Relaxed)
     }
 
-    /// Charges a Produce request of so many bytes, which is carried out in any case.
+    /// Charges a Produce request of `bytes`, which is executed regardless of the quota.
     pub fn produce(&self, bytes: usize) {
         self.charge(Quota::Produce, bytes as f64, Beyond::Counted);
     }
 
-    /// Bytes of records that a Fetch may ask for: more would be too many even for a client that has
-    /// had none lately.
+    /// The most record bytes that a Fetch may request. More would exceed the quota even for a
+    /// client without recent usage.
     pub fn fetch_bytes_max(&self) -> usize {
         let limit = self.limit(Quota::Fetch);
         limit.map_or(usize::MAX, |(_, limit)| {
@@ -50,36 +50,37 @@ impl Bill {
         })
     }
 
-    /// Whether records of so many bytes may be sent. If not, they are not charged.
+    /// Charges `bytes` of records if they may be sent, and returns whether they may.
     pub fn fetch(&self, bytes: usize) -> bool {
-        // A single batch may be larger than all that a small quota allows at once. Whoever has had
-        // nothing lately gets it, and pauses afterwards; otherwise nobody could ever read on.
+        // A single batch may exceed the burst of a small quota. A client without recent usage
+        // receives it and is throttled afterwards; otherwise it could never make progress.
         self.charge(Quota::Fetch, bytes as f64, Beyond::CountedIfFirst)
     }
 
-    /// Whether records may be sent now. Asked before they are taken from a queue, as that counts.
+    /// Whether records may be sent now. Checked before records are acquired from a share partition,
+    /// because that counts as a delivery.
     pub fn may_fetch(&self) -> bool {
         self.fetch(0)
     }
 
-    /// Charges records of so many bytes, which are sent in any case.
+    /// Charges `bytes` of records that are sent regardless of the quota.
     pub fn fetched(&self, bytes: usize) {
         self.charge(Quota::Fetch, bytes as f64, Beyond::Counted);
     }
 
-    /// Charges time of a thread.
+    /// Charges thread time.
     pub fn work(&self, time: Duration) {
         let percent = time.as_nanos() as f64 * PERCENT_A_NANOSECOND;
         self.charge(Quota::Requests, percent, Beyond::Counted);
     }
 
-    /// Whether anybody's time is counted.
+    /// Whether any client has a request time quota.
     pub fn counts_work(&self) -> bool {
         self.ledger.has(Quota::Requests)
     }
 
-    /// Charges partitions that are made or deleted, and says whether they may be. With `refuses`
-    /// they may not where the quota is used up; without, the client only pauses.
+    /// Charges created or deleted partitions and returns whether the mutation is allowed. With
+    /// `strict`, an exhausted quota rejects it; otherwise the client is only throttled.
     pub fn change_partitions(&self, partitions: usize, refuses: bool) -> bool {
         let Some((account, limit)) = self.limit(Quota::Partitions) else {
             return true;

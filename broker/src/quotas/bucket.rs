@@ -1,20 +1,20 @@
-//! Tokens that come back with time, as Kafka's `TokenBucket` has them.
+//! A token bucket, like Kafka's `TokenBucket`.
 
 use super::rate::{Window, seconds};
 
-/// What one account has left. A quota is used up once nothing is left, so a large request passes if
-/// there is anything at all, and whoever comes next waits for it.
+/// The remaining tokens of one entity. The quota is exhausted only when tokens are owed, so a large
+/// request passes while any are left and the next request waits for it.
 #[derive(Debug, Clone, Copy)]
 pub struct Bucket {
-    /// Below 0: owed.
+    /// Negative if tokens are owed.
     tokens: f64,
     at_ms: u64,
-    /// Tokens a second that it got last.
+    /// The last refill rate, in tokens per second.
     limit: f64,
 }
 
 impl Default for Bucket {
-    /// A full one, whatever it holds.
+    /// A full bucket, whatever its capacity.
     fn default() -> Self {
         Bucket {
             tokens: f64::INFINITY,
@@ -28,7 +28,7 @@ impl Bucket {
     /// Takes `amount`, unless tokens are owed.
     ///
     /// # Errors
-    /// How long it takes until none are.
+    /// Returns the milliseconds until the debt is repaid.
     pub fn take_if_any(
         &mut self,
         window: Window,
@@ -44,14 +44,14 @@ impl Bucket {
         Ok(())
     }
 
-    /// Takes `amount` in any case. How long it takes until no tokens are owed.
+    /// Takes `amount` unconditionally. Returns the milliseconds until no tokens are owed.
     pub fn take(&mut self, window: Window, now_ms: u64, limit: f64, amount: f64) -> u64 {
         self.refill(window, now_ms, limit);
         self.tokens -= amount;
         self.pause_ms(limit)
     }
 
-    /// Whether it is as good as new.
+    /// Whether the bucket is equivalent to a new one.
     pub fn is_full(&self, window: Window, now_ms: u64) -> bool {
         let mut later = *self;
         later.refill(window, now_ms, self.limit);
@@ -70,7 +70,7 @@ impl Bucket {
     }
 }
 
-/// Tokens of a full bucket.
+/// The number of tokens in a full bucket.
 fn holds(window: Window, limit: f64) -> f64 {
     seconds(window.length_ms()) * limit
 }
@@ -99,7 +99,7 @@ mod tests {
     }
 
     proptest! {
-        /// Millisecond by millisecond.
+        /// Compares with a model that refills every millisecond.
         #[test]
         fn tokens_come_back_one_by_one(
             limit in 1_u32..20,
@@ -115,7 +115,7 @@ mod tests {
                 now_ms += wait_ms;
                 let owed = tokens < -1e-9;
                 let taken = bucket.take_if_any(window, now_ms, limit.into(), amount.into());
-                // Where it is a matter of rounding, either may be.
+                // Near zero, rounding allows either result.
                 if tokens.abs() > 1e-9 {
                     prop_assert_eq!(taken.is_err(), owed);
                 }

@@ -1,4 +1,4 @@
-//! What clients have used of their quotas on this broker.
+//! Tracks the quota usage of clients on this broker.
 
 use super::account::Account;
 use super::bill::Bill;
@@ -21,54 +21,54 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// Pause between looks for accounts that nobody uses any more.
+/// Interval between scans for unused entities.
 const FORGET_EVERY: Duration = Duration::from_secs(15);
-/// The longest pause that `throttle_time_ms` can tell.
+/// The largest value of `throttle_time_ms`.
 const PAUSE_MAX_MS: u64 = i32::MAX as u64;
-/// Kafka's word for no limit of connections a second.
+/// Kafka's value for an unlimited connection rate.
 const UNLIMITED: i64 = i32::MAX as i64;
 
-/// One for all connections of a broker.
+/// Tracks quota usage for all connections of a broker.
 pub struct Ledger {
     began: Instant,
     window: Window,
     partitions_window: Window,
-    /// Connections a second by listener, where one has a limit of its own.
+    /// Connections per second, for listeners that have their own limit.
     of_listeners: HashMap<String, f64>,
-    /// Whether any user or client id has a quota. Where none has, this is all that is asked.
+    /// Whether any user or client ID has a quota. If none has, requests check only this flag.
     is_on: AtomicBool,
     known: ArcSwap<Known>,
-    /// By the number of their quota.
+    /// Indexed by quota type.
     rates: [Mutex<HashMap<Account, Rate>>; 5],
     buckets: Mutex<HashMap<Account, Bucket>>,
     pub past: Past,
 }
 
-/// What becomes of use beyond a limit.
+/// The policy for usage beyond a limit.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Beyond {
-    /// It takes place.
+    /// Allow and count it.
     Counted,
-    /// It takes place only if nothing was used lately.
+    /// Allow it only if there was no recent usage.
     CountedIfFirst,
-    /// It does not take place.
+    /// Reject it.
     Refused,
 }
 
-/// What came of a charge.
+/// The result of a charge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Charged {
-    /// Whether what was to be used may be.
+    /// Whether the usage is allowed.
     pub is_counted: bool,
-    /// 0: none.
+    /// 0 if the client is not throttled.
     pub pause_ms: u64,
 }
 
-/// What the metadata say.
+/// The quotas in the current metadata.
 #[derive(Default)]
 struct Known {
     quotas: Arc<Quotas>,
-    /// Made when somebody asks: many changes may follow each other.
+    /// Built on first use, because many changes may arrive in a row.
     limits: OnceLock<(HashMap<Quota, Limits>, OfAddresses)>,
 }
 
@@ -82,13 +82,13 @@ impl Known {
     }
 }
 
-/// What becomes of a new connection.
+/// The admission decision for a new connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Arrival {
-    /// It is served after so long, and others that come by the same listener wait behind it.
+    /// Serve it after this delay. Later connections to the same listener wait behind it.
     After(Duration),
-    /// Its address has connected too often: it is closed after so long, so that nobody gains by
-    /// trying again at once.
+    /// Its address exceeds its connection rate. Close it after this delay, so that an immediate
+    /// retry gains nothing.
     ClosedAfter(Duration),
 }
 
@@ -121,7 +121,7 @@ impl Ledger {
         })
     }
 
-    /// Follows the metadata.
+    /// Applies a new metadata image.
     pub fn follow(&self, image: &MetadataImage) {
         let quotas = &image.access.quotas;
         if Arc::ptr_eq(&self.known.load().quotas, quotas) {
@@ -135,7 +135,7 @@ impl Ledger {
         self.is_on.store(is_on, Ordering::Relaxed);
     }
 
-    /// A bill for one request; none where nobody has a quota.
+    /// Creates the usage record of one request, or `None` if no client has a quota.
     pub fn bill(self: &Arc<Self>, user: &Principal, client: Option<&str>) -> Option<Arc<Bill>> {
         if !self.is_on.load(Ordering::Relaxed) {
             return None;
@@ -144,10 +144,10 @@ impl Ledger {
         Some(Arc::new(Bill::new(self.clone(), user.clone(), client)))
     }
 
-    /// Lets in, or not, who connects from `address` by `listener`; `limit` is the whole broker's
-    /// for a second.
+    /// Decides whether to admit a connection from `address` to `listener`. `limit` is the
+    /// broker-wide number of connections per second.
     pub fn arrival(&self, address: IpAddr, listener: &str, limit: i64) -> Arrival {
-        // A listener for both families sees IPv4 addresses within IPv6 ones.
+        // A dual-stack listener sees IPv4 addresses as mapped IPv6 addresses.
         self.arrival_at(self.now_ms(), address.to_canonical(), listener, limit)
     }
 
@@ -180,19 +180,19 @@ impl Ledger {
         self.began.elapsed().as_millis() as u64
     }
 
-    /// Who shares which limit with a client, if it has one.
+    /// The limit that applies to a client, if any, and the entity that shares it.
     pub(super) fn limit(&self, quota: Quota, user: &str, client: &str) -> Option<(Account, f64)> {
         self.known.load().limits().0.get(&quota)?.find(user, client)
     }
 
-    /// Whether anybody has that quota.
+    /// Whether any entity has this quota.
     pub(super) fn has(&self, quota: Quota) -> bool {
         let known = self.known.load();
         let limits = known.limits().0.get(&quota);
         limits.is_some_and(|limits| !limits.is_empty())
     }
 
-    /// Counts `amount` of something that has a rate.
+    /// Charges `amount` to a rate quota.
     pub(super) fn charge(
         &self,
         quota: Quota,
@@ -221,8 +221,8 @@ impl Ledger {
         }
     }
 
-    /// Counts so many partitions that are to change. Where the quota is used up, `refuses` says
-    /// whether they may not, or are owed.
+    /// Charges a mutation of `partitions` partitions. If the quota is exhausted, `strict` rejects
+    /// the mutation; otherwise the tokens are owed.
     pub(super) fn change_partitions(
         &self,
         account: Account,
@@ -247,8 +247,8 @@ impl Ledger {
         }
     }
 
-    /// How long a pause will be, which is kept for the metrics. Where time or connections are
-    /// counted it is one sample at most.
+    /// Caps a throttle time and records it for the metrics. For request time and connections the
+    /// cap is one sample.
     fn noted(&self, quota: Quota, account: Account, now_ms: u64, pause_ms: u64) -> u64 {
         let pause_ms = match quota {
             Quota::Requests | Quota::Connections => pause_ms.min(self.window.sample_ms),
@@ -260,12 +260,12 @@ impl Ledger {
         pause_ms
     }
 
-    /// For how many seconds of a quota whoever has used nothing may use at once.
+    /// How many seconds' worth of a quota an idle client may use at once.
     pub(super) fn seconds_at_once(&self) -> f64 {
         self.window.seconds_at_once()
     }
 
-    /// Forgets accounts that are as good as new, until `stop`.
+    /// Periodically evicts entities without recent usage, until `stop`.
     pub async fn forget_unused(self: Arc<Self>, mut stop: watch::Receiver<bool>) {
         loop {
             tokio::select! {
@@ -336,7 +336,7 @@ mod tests {
         let ledger = ledger(&[], &quotas);
         let bill = |client| {
             let bill = ledger.bill(&Principal::anonymous(), Some(client));
-            bill.expect("somebody has a quota")
+            bill.expect("a quota is configured")
         };
         let (first, second) = (bill("a"), bill("a"));
         first.produce(1000);
@@ -346,7 +346,7 @@ mod tests {
         let by_bytes = second.pause_ms();
         assert!((29_000..=30_000).contains(&by_bytes), "{by_bytes}");
         first.work(Duration::from_secs(60));
-        assert_eq!(first.pause_ms(), 1000, "as long as a sample");
+        assert_eq!(first.pause_ms(), 1000, "capped at one sample");
         second.work(Duration::from_secs(60));
         assert_eq!(second.pause_ms(), by_bytes);
         let other = bill("b");
@@ -366,7 +366,11 @@ mod tests {
     #[test]
     fn a_fetch_beyond_the_quota_is_not_charged_unless_it_is_the_first() {
         let ledger = ledger(&[], &[(of_client("a"), Quota::Fetch, 100.0)]);
-        let bill = || ledger.bill(&Principal::anonymous(), Some("a")).expect("on");
+        let bill = || {
+            ledger
+                .bill(&Principal::anonymous(), Some("a"))
+                .expect("a quota is configured")
+        };
         assert_eq!(bill().fetch_bytes_max(), 1000);
         let large = bill();
         assert!(large.fetch(5000) && large.pause_ms() > 30_000);
@@ -394,7 +398,7 @@ mod tests {
         let ledger = ledger(&[], &quotas);
         for i in 0..1000 {
             let bill = ledger.bill(&Principal::anonymous(), Some(&i.to_string()));
-            let bill = bill.expect("a bill");
+            let bill = bill.expect("a usage record");
             bill.produce(1);
             assert!(bill.change_partitions(1, true));
         }
@@ -438,7 +442,7 @@ mod tests {
         assert_eq!(
             by("IN", [10, 0, 0, 2], 10),
             at_once,
-            "the refused do not count"
+            "rejected connections do not count"
         );
         assert_eq!(by("IN", [10, 0, 0, 2], 1), Arrival::After(a_sample / 2));
         assert_eq!(by("OUT", [10, 0, 0, 2], 9), at_once);

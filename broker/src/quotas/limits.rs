@@ -1,4 +1,4 @@
-//! Which limit counts for a client, of one quota.
+//! Resolves which limit of a quota applies to a client.
 
 use super::account::{Account, kept};
 use super::quota::Quota;
@@ -6,22 +6,22 @@ use crate::metadata::access::quotas::{Quotas, Whose};
 use std::collections::HashMap;
 use std::net::IpAddr;
 
-/// Limits of one quota for users and client ids, for quick look-ups.
+/// The limits of one quota for users and client IDs, indexed for fast lookup.
 #[derive(Debug, Default)]
 pub struct Limits {
     users: HashMap<String, OfClients>,
     default_user: OfClients,
-    /// For client ids whoever the user is.
+    /// Limits for client IDs, regardless of the user.
     anybody: OfClients,
 }
 
-/// Limits that one user, or each that has none of their own, has for client ids.
+/// The client ID limits of one user, or of the default user.
 #[derive(Debug, Default)]
 struct OfClients {
     named: HashMap<String, f64>,
-    /// For each client id that is not named.
+    /// The limit for each client ID that is not named.
     default: Option<f64>,
-    /// For all client ids together.
+    /// The limit for all client IDs together.
     all: Option<f64>,
 }
 
@@ -49,8 +49,8 @@ impl Limits {
         limits
     }
 
-    /// The limit that counts for a client, and with whom it shares that: the user's own come first,
-    /// then those of the default user, then those of the client id alone.
+    /// The limit that applies to a client, and the entity that shares it. The user's own limits
+    /// take precedence, then those of the default user, then those of the client ID alone.
     pub fn find(&self, user: &str, client: &str) -> Option<(Account, f64)> {
         let of_users = [self.users.get(user), Some(&self.default_user)];
         for of_user in of_users.into_iter().flatten() {
@@ -79,7 +79,7 @@ impl OfClients {
     }
 }
 
-/// Limits on new connections, by where they come from.
+/// Connection rate limits by source address.
 #[derive(Debug, Default)]
 pub struct OfAddresses {
     named: HashMap<IpAddr, f64>,
@@ -105,7 +105,7 @@ impl OfAddresses {
         limits
     }
 
-    /// The limit for connections from there, each address on its own.
+    /// The limit for connections from `address`. Each address is counted separately.
     pub fn find(&self, address: IpAddr) -> Option<f64> {
         self.named.get(&address).copied().or(self.default)
     }
@@ -118,7 +118,7 @@ mod tests {
     use proptest::prelude::*;
     use std::collections::BTreeMap;
 
-    /// Kafka's table, line by line.
+    /// Kafka's precedence table, line by line.
     fn listed(quotas: &Quotas, user: &str, client: &str) -> Option<(Account, f64)> {
         let of = |name: &str| Some(Whose::Of(name.to_owned()));
         let default = || Some(Whose::Default);

@@ -1,12 +1,12 @@
-//! Quotas: how much clients may use of a broker, and the pause that follows where one uses more.
+//! Client quotas: limits on the use of a broker, enforced by throttling.
 //!
-//! The [`Ledger`] is the broker's. It follows the metadata, where operators set [`Limits`], and has
-//! one [`Account`] for all connections that share a limit. Each request of a client that may have a
-//! quota gets a [`Bill`], to which whoever answers it charges what it takes; the longest pause on
-//! it is what the client is told, and for how long its connection is not read.
+//! Each broker has one [`QuotaTracker`]. It follows the metadata, where operators set [`Limits`],
+//! and has one [`QuotaEntity`] for all connections that share a limit. Each request of a client
+//! that may have a quota gets a [`RequestUsage`], which the handler charges. Its longest throttle
+//! time is reported to the client, and the connection is not read for that long.
 //!
-//! All of it counts as Kafka does: bytes, time and connections by a [`Rate`] over some samples,
-//! partitions that are made or deleted by a [`Bucket`] of tokens.
+//! Measurement follows Kafka: bytes, time and connections use a sampled [`Rate`], and partition
+//! mutations use a token [`Bucket`].
 
 mod account;
 mod bill;

@@ -1,14 +1,14 @@
-//! Who had to pause, for metrics.
+//! Throttling statistics for metrics.
 
 use super::account::Account;
 use super::quota::Quota;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 
-/// Accounts that are kept; beyond them those go whose last pause is longest ago.
+/// Maximum number of tracked entities. The least recently throttled is evicted.
 const ACCOUNTS_MAX: usize = 200;
 
-/// The pauses of one account for one quota.
+/// The throttling of one entity for one quota.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Pauses {
     pub times: u64,
@@ -16,7 +16,7 @@ pub struct Pauses {
     last_ms: u64,
 }
 
-/// Pauses since the broker began, as far as it still knows whose.
+/// Throttling since the broker started, for the entities that are still tracked.
 #[derive(Default)]
 pub struct Past {
     accounts: Mutex<HashMap<(Quota, Account), Pauses>>,

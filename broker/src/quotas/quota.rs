@@ -1,32 +1,32 @@
-//! What there are quotas of.
+//! The types of quota.
 
-/// A quota, by what it limits.
+/// A type of quota.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Quota {
-    /// Bytes of Produce requests a second.
+    /// Bytes of Produce requests per second.
     Produce,
-    /// Bytes of records in answers to Fetch a second.
+    /// Bytes of records in Fetch responses per second.
     Fetch,
-    /// Time that requests take, in hundredths of a thread.
+    /// Request handling time, in percent of a thread.
     Requests,
-    /// Partitions made or deleted a second.
+    /// Partitions created or deleted per second.
     Partitions,
-    /// New connections a second.
+    /// New connections per second.
     Connections,
 }
 
 impl Quota {
-    /// Those of users and client ids.
+    /// The quotas that apply to users and client IDs.
     pub const OF_CLIENTS: [Quota; 4] = [
         Quota::Produce,
         Quota::Fetch,
         Quota::Requests,
         Quota::Partitions,
     ];
-    /// Those of addresses.
+    /// The quotas that apply to addresses.
     pub const OF_ADDRESSES: [Quota; 1] = [Quota::Connections];
 
-    /// Kafka's name of it.
+    /// Kafka's name for the quota.
     pub fn name(self) -> &'static str {
         match self {
             Quota::Produce => "producer_byte_rate",

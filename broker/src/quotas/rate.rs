@@ -1,8 +1,8 @@
-//! How much is used in a second, as Kafka's `Rate` of a `WindowedSum` has it.
+//! Measures usage per second, like Kafka's `Rate` over a `WindowedSum`.
 
 use std::collections::VecDeque;
 
-/// Over how long use is counted: so many samples of so long.
+/// The measurement window: the number of samples and their length.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Window {
     pub samples: u64,
@@ -10,14 +10,14 @@ pub struct Window {
 }
 
 impl Window {
-    /// For how many seconds of its quota a client that has used nothing may use at once: all
-    /// samples but the one that has just begun.
+    /// How many seconds' worth of its quota an idle client may use at once: all samples but the
+    /// current one.
     pub fn seconds_at_once(self) -> f64 {
         let whole = self.samples.saturating_sub(1).max(1);
         seconds(whole.saturating_mul(self.sample_ms))
     }
 
-    /// All samples.
+    /// The total length of all samples.
     pub fn length_ms(self) -> u64 {
         self.samples.saturating_mul(self.sample_ms)
     }
@@ -27,7 +27,7 @@ pub(super) fn seconds(ms: u64) -> f64 {
     ms as f64 / 1000.0
 }
 
-/// What was used from `began_ms` on, for as long as a sample is.
+/// The usage during one sample, starting at `began_ms`.
 #[derive(Debug, Clone, Copy)]
 struct Sample {
     began_ms: u64,
@@ -35,10 +35,10 @@ struct Sample {
     used: f64,
 }
 
-/// What one account has used lately. Times are of any clock that does not go back.
+/// The recent usage of one entity. Times may come from any monotonic clock.
 #[derive(Debug, Clone, Default)]
 pub struct Rate {
-    /// Oldest first; there are none of the time in which nothing was used.
+    /// Oldest first. Periods without usage have no samples.
     samples: VecDeque<Sample>,
 }
 
@@ -58,7 +58,7 @@ impl Rate {
         }
     }
 
-    /// Takes off what was added last, as it was not used after all.
+    /// Reverts the last addition, whose usage was rejected.
     pub fn take_back(&mut self, amount: f64) {
         if let Some(last) = self.samples.back_mut() {
             last.used -= amount;
@@ -68,11 +68,12 @@ impl Rate {
     /// Whether nothing was used within the window.
     pub fn is_unused(&self, window: Window, now_ms: u64) -> bool {
         let mut counting = self.samples.iter();
-        // Less than anything that is counted: sums have rounding errors.
+        // Allow for rounding errors. The threshold is below any real usage.
         counting.all(|sample| is_old(sample, window, now_ms) || sample.used < 1e-6)
     }
 
-    /// How long nothing may be used until no more than `limit` a second was; 0 if that is so.
+    /// How long the client must be throttled until its rate falls to `limit` per second. 0 if it is
+    /// within the limit.
     pub fn pause_ms(&mut self, window: Window, now_ms: u64, limit: f64) -> u64 {
         self.forget_old(window, now_ms);
         let Some(oldest) = self.samples.front() else {
@@ -94,13 +95,14 @@ impl Rate {
     }
 }
 
-/// A sample counts as long as anything in it is within the window.
+/// A sample counts while any of its usage is within the window.
 fn is_old(sample: &Sample, window: Window, now_ms: u64) -> bool {
     now_ms.saturating_sub(sample.last_ms) >= window.length_ms()
 }
 
-/// The time by which use is divided: since the oldest sample began, and the samples before it that
-/// there are none of. Without them whoever has just begun would be over any limit.
+/// The duration by which usage is divided: the time since the oldest sample started, padded with
+/// missing earlier samples. Without the padding, a client that has just started would exceed any
+/// limit.
 fn counted_ms(window: Window, elapsed_ms: u64) -> u64 {
     let complete = elapsed_ms / window.sample_ms.max(1);
     let missing = window.samples.saturating_sub(1).saturating_sub(complete);
@@ -130,7 +132,7 @@ mod tests {
         assert!(!rate.is_unused(KAFKAS, 11_004) && rate.is_unused(KAFKAS, 11_005));
     }
 
-    /// The same from all that was ever used.
+    /// A reference measurement computed from the full usage history.
     fn measured(window: Window, used: &[(u64, f64)], now_ms: u64) -> Option<(f64, u64)> {
         let mut samples: Vec<Vec<(u64, f64)>> = Vec::new();
         for (at_ms, amount) in used {

@@ -1,5 +1,5 @@
-//! Decides what a client may do: by the super users of the settings and the rules in the metadata,
-//! as Kafka's `StandardAuthorizer` does.
+//! Authorizes requests by the configured super users and the ACLs in the metadata, like Kafka's
+//! `StandardAuthorizer`.
 
 use super::principal::Principal;
 use super::rights::{Operation, Resource};
@@ -12,7 +12,7 @@ use std::collections::HashSet;
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
-/// What is decided, and why.
+/// An authorization decision and its reason.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Decision {
     pub is_allowed: bool,
@@ -21,22 +21,22 @@ pub struct Decision {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reason {
-    /// No rules are asked: everybody may do everything.
+    /// Authorization is disabled, so everything is allowed.
     NoAccessControl,
     SuperUser,
     Rule(Arc<Rule>),
-    /// No rule is for the name: `allow.everyone.if.no.acl.found` decides.
+    /// No ACL matches the resource, so `allow.everyone.if.no.acl.found` decides.
     NoRules,
-    /// There are rules for the name, and none allows this.
+    /// The resource has ACLs, but none allows the operation.
     Unmentioned,
-    /// The broker does not know its cluster's rules yet.
+    /// The broker has not loaded the cluster's ACLs yet.
     NotLoaded,
 }
 
-/// Stands for a name without rules of its own, as in Kafka.
+/// Stands for a resource name without its own ACLs, as in Kafka.
 const SOME_NAME: &str = "hardcode";
 
-/// The rules of one broker, which all connections ask.
+/// The authorizer of one broker, shared by all connections.
 pub struct AccessControl {
     is_on: bool,
     super_users: HashSet<Principal>,
@@ -46,13 +46,13 @@ pub struct AccessControl {
 
 #[derive(Default)]
 struct Known {
-    /// How many others there were before.
+    /// Incremented for each new snapshot.
     edition: u64,
     is_loaded: bool,
     rules: Arc<Rules>,
-    /// Made when somebody asks: many changes may follow each other.
+    /// Built on first use, because many changes may arrive in a row.
     index: OnceLock<RuleIndex>,
-    /// The last rules that somebody has asked, from whose index that of these is made.
+    /// The last ACL set that was indexed, from whose index this one is derived.
     asked_before: Option<(Arc<Rules>, RuleIndex)>,
 }
 
@@ -78,7 +78,7 @@ impl AccessControl {
         }
     }
 
-    /// Whether anything can be forbidden.
+    /// Whether authorization is enabled.
     pub fn is_on(&self) -> bool {
         self.is_on
     }
@@ -87,7 +87,7 @@ impl AccessControl {
         self.super_users.contains(principal)
     }
 
-    /// Follows the metadata.
+    /// Applies a new metadata image.
     pub fn follow(&self, image: &MetadataImage) {
         let known = self.known.load();
         let is_loaded = !image.cluster_id.is_empty();
@@ -104,12 +104,13 @@ impl AccessControl {
         }
     }
 
-    /// A number for the rules that count: while it is the same, so are all decisions.
+    /// The version of the current ACLs. Decisions do not change while it stays the same.
     pub fn edition(&self) -> u64 {
         self.known.load().edition
     }
 
-    /// Whether `principal`, who came from `address`, may do `operation` to `name`.
+    /// Decides whether `principal`, connected from `address`, may perform `operation` on the
+    /// resource `name`.
     pub fn decide(
         &self,
         (principal, address): (&Principal, IpAddr),
@@ -135,8 +136,8 @@ impl AccessControl {
         }
     }
 
-    /// Whether there may be any name at all to which `principal` may do `operation`: an idempotent
-    /// producer that may write somewhere may have a producer id.
+    /// Decides whether `principal` may perform `operation` on any resource of this type. An
+    /// idempotent producer may obtain a producer ID if it can write to any topic.
     pub fn decide_for_any(
         &self,
         (principal, address): (&Principal, IpAddr),
@@ -163,7 +164,7 @@ impl AccessControl {
         let is_left = |rule: &&&Arc<Rule>| !denying.iter().any(|d| covers_all(d, rule));
         match allowing.iter().find(is_left) {
             Some(rule) => Decision::allowed(Reason::Rule((*rule).clone())),
-            // Rules may be for every name, and leave none to everyone.
+            // A wildcard ACL may leave no resource to `allow.everyone.if.no.acl.found`.
             None => self.decide((principal, address), operation, (resource, SOME_NAME)),
         }
     }
@@ -183,7 +184,7 @@ impl AccessControl {
     }
 }
 
-/// Whether one pattern is for all names that another is for.
+/// Whether the pattern of `one` matches every name that the pattern of `other` matches.
 fn covers_all(one: &Rule, other: &Rule) -> bool {
     match (&one.pattern, &other.pattern) {
         (Pattern::Prefixed(beginning), Pattern::Prefixed(name)) => name.starts_with(beginning),
@@ -266,14 +267,20 @@ mod tests {
         let supers = ("super.users", "User:root;User:CN=a,O=b");
         let strict = control(&[ON, supers], &rules);
         assert!(may(&strict, "ann", Read, "a") && may(&strict, "ann", Describe, "a"));
-        assert!(!may(&strict, "ann", Write, "a"), "a denial counts first");
+        assert!(
+            !may(&strict, "ann", Write, "a"),
+            "a deny ACL takes precedence"
+        );
         assert!(may(&strict, "root", Write, "a") && may(&strict, "CN=a,O=b", Write, "a"));
         assert!(!may(&strict, "ann", Read, "b") && !may(&strict, "bob", Read, "a"));
 
         let lenient = ("allow.everyone.if.no.acl.found", "true");
         let lenient = control(&[ON, lenient], &rules);
         assert!(may(&lenient, "bob", Read, "b") && !may(&lenient, "bob", Read, "a"));
-        assert!(may(&control(&[], &rules), "bob", Write, "a"), "off");
+        assert!(
+            may(&control(&[], &rules), "bob", Write, "a"),
+            "authorization is disabled"
+        );
     }
 
     #[test]

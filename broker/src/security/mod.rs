@@ -1,8 +1,8 @@
-//! Who asks, and what they may do.
+//! Authentication and authorization.
 //!
-//! Who has shown a certificate is the user that [`NameRules`] make of its name; whoever has not
-//! proved to be anybody is [`Principal::anonymous`]. The table of APIs says which [`Right`]s each
-//! request needs, and [`AccessControl`] decides by [`Rule`]s whether somebody has them.
+//! The principal of a client certificate is derived from its subject by [`NameRules`]. An
+//! unauthenticated client is [`Principal::anonymous`]. The API table lists the [`Right`]s that each
+//! request needs, and the [`Authorizer`] checks them against the ACLs ([`Rule`]).
 
 mod access_control;
 mod audit;

@@ -11,7 +11,7 @@ pub const NAMED_MAX: u32 = 1_000;
 #[derive(Debug, Default)]
 pub struct DenialBudgets {
     window_start_ms: i64,
-    /// By the hash of principal and address.
+    /// Keyed by the hash of principal and address.
     used: HashMap<u64, u32>,
 }
 

@@ -1,22 +1,22 @@
-//! What the audit log says of one event.
+//! The content of one audit event.
 
 use crate::security::escape::needs_escape;
 use crate::security::{Decision, Reason};
 use serde::Serialize;
 use std::net::IpAddr;
 
-/// Longest text of an event, in bytes. Names come from clients, who may send long ones.
+/// Maximum length of a text field, in bytes. Names come from clients, which may send long ones.
 const TEXT_MAX: usize = 500;
-/// The same for what a change asks.
+/// Maximum length of a change description, in bytes.
 const ASKED_MAX: usize = 4_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
-    /// Somebody wanted to do something, and was or was not allowed to.
+    /// An authorization decision.
     Access,
     Login,
-    /// Users, rules, quotas or settings are changed, or not.
+    /// An attempted change to users, ACLs, quotas or settings.
     Change,
 }
 
@@ -29,7 +29,7 @@ pub enum Outcome {
     Failed,
 }
 
-/// In the order in which people read it.
+/// An audit event. Its fields are in reading order.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Event {
     pub event: Kind,
@@ -40,7 +40,7 @@ pub struct Event {
     /// Kafka's name of the request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub api: Option<String>,
-    /// How somebody logs in.
+    /// The authentication mechanism.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub mechanism: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -49,7 +49,7 @@ pub struct Event {
     pub resource: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// Of a change.
+    /// The requested change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub asked: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -74,7 +74,7 @@ struct Lost {
 }
 
 impl Event {
-    /// Its memory.
+    /// The event's size in memory.
     pub fn bytes(&self) -> usize {
         let texts = [
             &self.api,
@@ -89,7 +89,8 @@ impl Event {
         size_of::<Event>() + self.principal.len() + self.listener.len() + texts.sum::<usize>()
     }
 
-    /// As a line of JSON: at `at_ms`, and as often again since the line before that says the same.
+    /// Formats the event as a JSON line with the time `at_ms`. `repeated` counts its occurrences
+    /// since the previous line for the same event.
     pub fn line(&self, at_ms: i64, repeated: u64) -> String {
         json(&Line {
             time: time(at_ms),
@@ -99,7 +100,7 @@ impl Event {
     }
 }
 
-/// The line that stands where others are missing.
+/// The line that reports dropped events.
 pub fn lost_line(at_ms: i64, count: u64) -> String {
     let time = time(at_ms);
     json(&Lost {
@@ -114,7 +115,8 @@ fn time(at_ms: i64) -> String {
     time.map_or_else(|_| at_ms.to_string(), |time| format!("{time:.3}"))
 }
 
-/// With its end. Terminals take some characters for commands that JSON allows in texts.
+/// Serializes a line, including its newline. Escapes characters that JSON allows but terminals
+/// interpret as commands.
 fn json(line: &impl Serialize) -> String {
     let text = serde_json::to_string(line).unwrap_or_default();
     let mut safe = String::with_capacity(text.len() + 1);
@@ -129,12 +131,12 @@ fn json(line: &impl Serialize) -> String {
     safe
 }
 
-/// The beginning of a text that somebody else has written.
+/// Truncates client-supplied text.
 pub fn short(text: &str) -> String {
     cut(text, TEXT_MAX)
 }
 
-/// The beginning of what is asked.
+/// Truncates a change description.
 pub fn short_asked(text: &str) -> String {
     cut(text, ASKED_MAX)
 }
@@ -146,7 +148,7 @@ fn cut(text: &str, max: usize) -> String {
     }
 }
 
-/// What has decided, for people.
+/// A human-readable reason for a decision.
 pub fn reason(decision: &Decision) -> String {
     match &decision.reason {
         Reason::NoAccessControl => "there is no access control".to_owned(),

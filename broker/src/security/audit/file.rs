@@ -1,4 +1,4 @@
-//! The file of the audit log. Whoever rotates logs renames it, and a new one is made.
+//! The audit log file. If log rotation renames it, a new one is created.
 
 use std::collections::VecDeque;
 use std::fs::{File, Metadata, OpenOptions};
@@ -10,7 +10,7 @@ use std::sync::Arc;
 pub struct LogFile {
     path: PathBuf,
     open: Option<Arc<File>>,
-    /// It ends in the middle of a line, as the disk is full, say.
+    /// Set if the file ends mid-line, for example after the disk filled up.
     is_torn: bool,
 }
 
@@ -23,11 +23,11 @@ impl LogFile {
         }
     }
 
-    /// Writes lines, each with its end. Those that are whole in the file leave the list, also where
-    /// others fail.
+    /// Writes newline-terminated lines. Completely written lines are removed from the list, even if
+    /// later ones fail.
     ///
     /// # Errors
-    /// When one cannot be written.
+    /// Fails if a line cannot be written.
     pub fn write(&mut self, lines: &mut VecDeque<String>) -> io::Result<()> {
         let mut file = self.current()?;
         let end = if self.is_torn { "\n" } else { "" };
@@ -54,10 +54,10 @@ impl LogFile {
         outcome
     }
 
-    /// The file that has the name at this moment.
+    /// The file that is currently at the path.
     ///
     /// # Errors
-    /// When there is none, and none can be made.
+    /// Fails if the file cannot be opened or created.
     pub fn current(&mut self) -> io::Result<Arc<File>> {
         let same =
             |one: Metadata, other: Metadata| (one.dev(), one.ino()) == (other.dev(), other.ino());
@@ -68,7 +68,7 @@ impl LogFile {
             return Ok(file.clone());
         }
         self.open = None;
-        // Names of users and topics are not for everybody on the machine.
+        // User and topic names must not be world-readable.
         let mut options = OpenOptions::new();
         let options = options.create(true).append(true).mode(0o640);
         let file = Arc::new(options.open(&self.path)?);
@@ -88,26 +88,26 @@ mod tests {
 
     #[test]
     fn a_renamed_file_is_replaced() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let (path, old) = (folder.path().join("audit"), folder.path().join("audit.1"));
         let mut file = LogFile::new(&path);
         file.write(&mut lines(&["a", "b"])).expect("written");
         fs::rename(&path, &old).expect("renamed");
         file.write(&mut lines(&["c"])).expect("written");
-        assert_eq!(fs::read_to_string(&old).expect("there"), "a\nb\n");
-        assert_eq!(fs::read_to_string(&path).expect("there"), "c\n");
+        assert_eq!(fs::read_to_string(&old).expect("read the file"), "a\nb\n");
+        assert_eq!(fs::read_to_string(&path).expect("read the file"), "c\n");
         fs::remove_file(&path).expect("removed");
         file.write(&mut lines(&["d"])).expect("written");
-        assert_eq!(fs::read_to_string(&path).expect("there"), "d\n");
+        assert_eq!(fs::read_to_string(&path).expect("read the file"), "d\n");
     }
 
     #[test]
     fn what_cannot_be_written_stays_in_the_list() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let mut file = LogFile::new(&folder.path().join("none/audit"));
         let mut waiting = lines(&["a"]);
         assert!(file.write(&mut waiting).is_err() && waiting.len() == 1);
-        // The system's own full disk.
+        // `/dev/full` simulates a full disk.
         let mut full = LogFile::new(Path::new("/dev/full"));
         let error = full.write(&mut waiting).expect_err("full");
         assert_eq!((error.kind(), waiting.len()), (ErrorKind::StorageFull, 1));

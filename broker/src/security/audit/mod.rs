@@ -1,10 +1,10 @@
-//! The audit log: who was refused what, who has logged in, and who has changed what. A line of JSON
-//! an event, in a file of its own (`audit.log.file`) or in the broker's log.
+//! The audit log: denied requests, authentications and changes. Each event is one line of JSON, in
+//! a separate file (`audit.log.file`) or in the broker's log.
 //!
-//! Events wait in a [`queue`], and a thread writes them. Where it cannot, events are lost and
-//! counted, and clients notice nothing, unless `audit.log.required` says that nothing may happen
-//! that is not written down. In that case a request that produces events faster than the thread
-//! writes them waits for it. One client's [`denials`] are summarized beyond a limit.
+//! Events wait in a [`queue`] for a writer thread. If it cannot write them, they are dropped and
+//! counted without affecting clients, unless `audit.log.required` forbids unaudited activity. In
+//! that case a request that produces events faster than the thread writes them waits for it. One
+//! client's [`denials`] are summarized beyond a limit.
 
 mod denials;
 mod event;
@@ -33,34 +33,34 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// Memory of events that wait.
+/// Memory limit for queued events.
 const QUEUE_BYTES: usize = 4 << 20;
 const PAUSE: Duration = Duration::from_secs(1);
 /// A writer that takes no events for this long counts as stalled.
 const STALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// How often the broker's log says that the audit log cannot be written.
+/// How often the broker logs that the audit log cannot be written.
 const COMPLAIN_EVERY: Duration = Duration::from_secs(60);
 const NAMES_OMITTED: &str = "too many different denials of this client; names are omitted";
 
 pub struct Audit {
-    /// Whether anything but logins by password or token is noted.
+    /// Whether events other than SASL authentications are recorded.
     is_on: bool,
     notes_allowed: bool,
-    /// Makes keys of events.
+    /// Hashes events to their deduplication keys.
     keys: RandomState,
     shared: Arc<Shared>,
 }
 
 struct Shared {
-    /// `None`: the broker's log.
+    /// `None` means the broker's log.
     path: Option<PathBuf>,
     is_required: bool,
     max_bytes: usize,
-    /// Before the next look at what is counted, or the next attempt to write.
+    /// Interval between checks of the repeat counters, and between write retries.
     pause: Duration,
     state: Mutex<State>,
     changed: Condvar,
-    /// Nothing may happen, as it could not be noted.
+    /// Set while requests must be rejected because they could not be audited.
     is_stuck: AtomicBool,
     written: AtomicU64,
     lost: AtomicU64,
@@ -71,36 +71,36 @@ struct State {
     denials: DenialBudgets,
     /// How often the writer has emptied the queue.
     takes: u64,
-    /// The last write failed or does not return, so waiting for the writer is pointless.
+    /// Set if the last write failed or hangs, so waiting for the writer is pointless.
     is_stalled: bool,
     is_running: bool,
     is_closing: bool,
 }
 
-/// What `/metrics` tells.
+/// The counters that `/metrics` exposes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Counts {
     pub written: u64,
     pub lost: u64,
 }
 
-/// A change of users, rules, quotas or settings that a client has asked for.
+/// A change to users, ACLs, quotas or settings that a client requested.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Change {
-    /// Kind and name of what is changed.
+    /// The type of the changed resource; `name` is its name.
     pub resource: &'static str,
     pub name: String,
-    /// Without secrets.
+    /// The requested change, without secrets.
     pub asked: String,
-    /// Why nothing has changed.
+    /// The reason why the change was rejected.
     pub refused: Option<String>,
 }
 
 impl Audit {
-    /// As the settings say. Costs nothing until something happens.
+    /// Creates the audit log from the configuration. It costs nothing until the first event.
     ///
     /// # Errors
-    /// When the log is required and its file cannot be opened.
+    /// Fails if the log is required and its file cannot be opened.
     pub fn of(config: &BrokerConfig) -> Result<Audit, String> {
         let fixed = &config.fixed;
         let path = Some(PathBuf::from(&fixed.audit_log_file));
@@ -113,8 +113,8 @@ impl Audit {
         match opened.map(|mut file| file.current()) {
             Some(Err(error)) if is_required => {
                 return Err(format!(
-                    "audit.log.file = {}: {error}; with audit.log.required = true there is no \
-                     broker without it",
+                    "cannot open audit.log.file = {}: {error}; the broker does not start \
+                     without it when audit.log.required = true",
                     fixed.audit_log_file
                 ));
             }
@@ -129,7 +129,7 @@ impl Audit {
         is_required: bool,
         (max_bytes, pause): (usize, Duration),
     ) -> Audit {
-        // What is under way when the queue is full finds room for its events all the same.
+        // Leave headroom for the events of requests that are in flight when the queue fills up.
         let room = if is_required { 2 } else { 1 };
         let state = State {
             queue: Queue::new(room * max_bytes),
@@ -158,7 +158,7 @@ impl Audit {
         }
     }
 
-    /// Notes what was decided about a request.
+    /// Records an authorization decision.
     pub fn decided(
         &self,
         session: &Session,
@@ -202,8 +202,8 @@ impl Audit {
         });
     }
 
-    /// Notes that somebody has logged in, or why not. Who has failed is `principal` by the name
-    /// that was claimed. The reason is for whoever runs the broker; clients may be told less.
+    /// Records a successful or failed authentication. On failure, `principal` is the claimed name.
+    /// The reason is for operators; clients may receive less detail.
     pub fn login(
         &self,
         principal: &Principal,
@@ -226,12 +226,12 @@ impl Audit {
         });
     }
 
-    /// Whether anything but logins by password or token is noted.
+    /// Whether events other than SASL authentications are recorded.
     pub fn is_on(&self) -> bool {
         self.is_on
     }
 
-    /// Notes a client whose certificate has told who it is.
+    /// Records the authentication of a client by its certificate.
     pub fn recognized(&self, session: &Session) {
         if self.is_on && session.principal != Principal::anonymous() {
             let way = (session.peer, &*session.listener);
@@ -239,7 +239,7 @@ impl Audit {
         }
     }
 
-    /// Notes what a client has changed, or could not change.
+    /// Records a change that a client made or failed to make.
     pub fn changed(&self, session: &Session, api: &str, change: &Change) {
         self.note(None, || Event {
             event: Kind::Change,
@@ -256,12 +256,12 @@ impl Audit {
         });
     }
 
-    /// Why no request may be served, if that is so: what it does could not be written down.
+    /// The reason why all requests must be rejected, if they currently cannot be audited.
     pub fn refusal(&self) -> Option<&'static str> {
         let is_stuck = self.shared.is_stuck.load(Ordering::Relaxed);
         is_stuck.then_some(
-            "audit.log.required = true, and the audit log cannot be written: make room for \
-             audit.log.file, or let the broker write there",
+            "audit.log.required = true, and the audit log cannot be written: free disk space \
+             for audit.log.file, or give the broker write permission",
         )
     }
 
@@ -272,7 +272,7 @@ impl Audit {
         }
     }
 
-    /// Waits, for as long as `limit`, until all is written, and ends the thread. Blocks.
+    /// Waits up to `limit` until all events are written, and stops the thread. Blocks.
     pub fn close(&self, limit: Duration) {
         let deadline = Instant::now() + limit;
         let mut state = self.shared.state.lock();
@@ -290,7 +290,8 @@ impl Audit {
         self.enqueue(|state, now_ms| state.queue.note(key, now_ms, event));
     }
 
-    /// Calls `add` with the current time to queue one event. It returns whether there was room.
+    /// Calls `add` with the current time to queue one event. `add` returns whether the queue had
+    /// space.
     fn enqueue(&self, add: impl FnOnce(&mut State, i64) -> bool) {
         let shared = &self.shared;
         let mut state = shared.lock_with_room();
@@ -308,7 +309,7 @@ impl Audit {
         let thread = std::thread::Builder::new().name("audit".to_owned());
         match thread.spawn(move || writer.run()) {
             Ok(_) => state.is_running = true,
-            Err(error) => tracing::error!("the audit log has no thread to write it: {error}"),
+            Err(error) => tracing::error!("cannot start the audit log writer thread: {error}"),
         }
     }
 }
@@ -320,7 +321,7 @@ impl Drop for Audit {
     }
 }
 
-/// What all events of a client have.
+/// The fields that all events of a client share.
 fn by(principal: &Principal, peer: SocketAddr, listener: &Listener) -> Event {
     Event {
         event: Kind::Access,
@@ -340,7 +341,7 @@ fn by(principal: &Principal, peer: SocketAddr, listener: &Listener) -> Event {
 
 impl Shared {
     /// Locks the state. If the log is required and the queue is half full, first waits for the
-    /// writer: on a sound disk a burst then slows its client down, and no request is refused.
+    /// writer. On a healthy disk a burst then slows its client down, and no request is rejected.
     fn lock_with_room(&self) -> MutexGuard<'_, State> {
         let state = self.state.lock();
         let can_wait = |state: &State| state.is_running && !state.is_stalled && !state.is_closing;
@@ -361,18 +362,18 @@ impl Shared {
         self.state.lock()
     }
 
-    /// Sees whether requests have to be refused.
+    /// Updates whether requests must be rejected.
     fn judge(&self, state: &State) {
         let is_stuck = self.is_required && state.queue.bytes() >= self.max_bytes;
         if self.is_stuck.swap(is_stuck, Ordering::Relaxed) != is_stuck {
             match is_stuck {
-                true => tracing::error!("requests are refused until the audit log can be written"),
-                false => tracing::info!("requests are served again: the audit log can be written"),
+                true => tracing::error!("rejecting requests until the audit log can be written"),
+                false => tracing::info!("serving requests again: the audit log can be written"),
             }
         }
     }
 
-    /// The thread.
+    /// The writer thread.
     fn run(&self) {
         let mut log = self.path.as_deref().map(LogFile::new);
         let (mut lines, mut told_lost) = (VecDeque::new(), 0);
@@ -410,7 +411,7 @@ impl Shared {
         self.changed.notify_all();
     }
 
-    /// Waits for events, and adds their lines to those that could not be written. Returns whether
+    /// Waits for events and appends their lines to those that could not be written. Returns whether
     /// they are the last.
     fn next(&self, lines: &mut VecDeque<String>) -> bool {
         let mut state = self.state.lock();
@@ -461,7 +462,7 @@ impl Shared {
     fn complain(&self, error: &io::Error) {
         let shown = self.path.as_deref().unwrap_or(Path::new("")).display();
         let consequence = match self.is_required {
-            true => "when too many events wait, requests are refused (audit.log.required)",
+            true => "requests are rejected once too many events are queued (audit.log.required)",
             false => "events are lost",
         };
         tracing::error!("cannot write to audit.log.file = {shown}: {error}; {consequence}");

@@ -1,26 +1,26 @@
-//! Walks a request's bytes before they are decoded.
+//! Checks the bounds of a request's bytes before they are decoded.
 //!
-//! The decoders of `kafka-protocol` take memory for an array by the count in front of it, so a
-//! frame of twenty bytes could ask for a hundred gigabytes. This walk follows the same layout
-//! without taking any memory. It refuses a count that the bytes behind it cannot hold, and a
-//! request beyond the [limits](crate::protocols::kafka::limits) on elements and text.
+//! The decoders of `kafka-protocol` allocate an array by its declared count, so a frame of twenty
+//! bytes could demand a hundred gigabytes. This check follows the same layout without allocating.
+//! It rejects a count that the remaining bytes cannot hold, and a request that exceeds the
+//! [limits](crate::protocols::kafka::limits) on elements and text.
 
 use super::layout::{Field, HEADER, Kind, Shape};
 use crate::protocols::kafka::limits::{ELEMENTS_MAX, Exceeded, TEXT_BYTES_MAX};
 
-/// What one element typically takes: decoded, in its handler, and in the response.
+/// Typical memory for one element: decoded, in its handler and in the response.
 const ELEMENT_MEMORY_BYTES: usize = 512;
 /// Copies that handlers and responses typically make of a name.
 const TEXT_COPIES: usize = 2;
 
-/// How much a request contains.
+/// The measured size of a request.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Extent {
-    /// Bytes of the request itself; more may follow it.
+    /// Bytes of the request itself, excluding trailing bytes.
     pub bytes: usize,
-    /// As [`ELEMENTS_MAX`] counts them.
+    /// Counted as for [`ELEMENTS_MAX`].
     pub elements: usize,
-    /// As [`TEXT_BYTES_MAX`] counts them.
+    /// Counted as for [`TEXT_BYTES_MAX`].
     pub text_bytes: usize,
 }
 
@@ -31,14 +31,14 @@ impl Extent {
     }
 }
 
-/// Why a request is refused before it is decoded.
+/// The reason why a request is rejected before it is decoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
-    #[error("it ends too early")]
+    #[error("truncated message")]
     Truncated,
-    #[error("a length of {0}")]
+    #[error("invalid length {0}")]
     Length(i64),
-    #[error("{count} elements where {left} bytes are left")]
+    #[error("an array declares {count} elements, but only {left} bytes remain")]
     Count { count: i64, left: usize },
     #[error("tagged field {tag} is not {size} bytes long")]
     TagSize { tag: u32, size: usize },
@@ -46,18 +46,18 @@ pub enum Malformed {
     TooCostly(Exceeded),
 }
 
-/// Bytes of `body` that a request of this layout and version takes.
+/// Returns the number of bytes of `body` that a request of this layout and version occupies.
 ///
 /// # Errors
-/// When `body` cannot be such a request, or decoding it would take too much memory.
+/// Fails if `body` is malformed, or decoding it would take too much memory.
 pub fn check(layout: &Shape, version: i16, body: &[u8]) -> Result<usize, Malformed> {
     measure(layout, version, body).map(|extent| extent.bytes)
 }
 
-/// As [`check`], with all that the request contains.
+/// Like [`check`], but also counts elements and text.
 ///
 /// # Errors
-/// As [`check`].
+/// See [`check`].
 pub fn measure(layout: &Shape, version: i16, body: &[u8]) -> Result<Extent, Malformed> {
     let mut walk = Walk::new(layout, version, body);
     walk.fields(layout.fields)?;
@@ -67,21 +67,22 @@ pub fn measure(layout: &Shape, version: i16, body: &[u8]) -> Result<Extent, Malf
     })
 }
 
-/// The same for a request header.
+/// Like [`check`], for a request header.
 ///
 /// # Errors
-/// As [`check`].
+/// See [`check`].
 pub fn check_header(header_version: i16, frame: &[u8]) -> Result<usize, Malformed> {
     check(&HEADER, header_version, frame)
 }
 
-/// Bytes that the first fields of a message take; its tagged ones come after all others.
+/// Returns the size of the leading fields of a message. Tagged fields are excluded, because they
+/// follow all others.
 ///
 /// # Errors
-/// When `body` does not begin with such fields.
+/// Fails if `body` does not start with such fields.
 pub fn length_of(first: &Shape, version: i16, body: &[u8]) -> Result<usize, Malformed> {
     let mut walk = Walk::new(first, version, body);
-    // Responses are walked, too, and the limits of requests do not apply to them.
+    // This also measures responses, to which the request limits do not apply.
     walk.is_limited = false;
     walk.plain(first.fields)?;
     Ok(body.len() - walk.left.len())
@@ -176,7 +177,7 @@ impl<'a> Walk<'a> {
 
     fn tags(&mut self, fields: &'static [Field]) -> Result<(), Malformed> {
         let count = self.varint()?;
-        // A tag and a size, a byte each at least.
+        // Each field has a tag and a size of at least one byte each.
         self.holds(i64::from(count))?;
         for _ in 0..count {
             let tag = self.varint()?;
@@ -187,7 +188,7 @@ impl<'a> Walk<'a> {
             if let Some(field) = known {
                 let before = self.left.len();
                 self.field(field.kind)?;
-                // The decoder reads the field whatever size is given, so only the true one will do.
+                // The decoder ignores the declared size, so it must equal the actual size.
                 if before - self.left.len() != size {
                     return Err(Malformed::TagSize { tag, size });
                 }
@@ -199,7 +200,7 @@ impl<'a> Walk<'a> {
         Ok(())
     }
 
-    /// Elements of an array; 0 for null. Each takes a byte at least.
+    /// Reads an array's element count, which is 0 for null. Each element takes at least one byte.
     fn count(&mut self) -> Result<usize, Malformed> {
         let count = if self.flexible {
             i64::from(self.varint()?) - 1
@@ -218,7 +219,7 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// −1 is null, other negative lengths are nothing.
+    /// −1 means null. Other negative lengths are invalid.
     fn length(&self, length: i64) -> Result<usize, Malformed> {
         match length {
             -1 => Ok(0),
@@ -231,8 +232,8 @@ impl<'a> Walk<'a> {
         self.skip(length as usize)
     }
 
-    /// Skips a string, and returns its length. A compact one is no longer than older versions can
-    /// say, as in Kafka: what is stored has lengths of two bytes.
+    /// Skips a string and returns its length. As in Kafka, a compact string has the same maximum
+    /// length as in older versions, because stored strings have two-byte lengths.
     fn string(&mut self, kind: Kind) -> Result<usize, Malformed> {
         let length = if self.flexible && matches!(kind, Kind::String) {
             let length = self.varint()?.saturating_sub(1);
@@ -255,7 +256,7 @@ impl<'a> Walk<'a> {
         Ok(i32::from_be_bytes(*value))
     }
 
-    /// As the decoder reads it: five bytes at most, bits beyond the 32nd dropped.
+    /// Reads a varint as the decoder does: at most five bytes, dropping bits beyond the 32nd.
     fn varint(&mut self) -> Result<u32, Malformed> {
         let mut value = 0_u32;
         for i in 0..5 {

@@ -1,13 +1,13 @@
-//! Text in messages.
+//! String conversions for messages.
 
 use kafka_protocol::protocol::StrBytes;
 
-/// Text of a response.
+/// Converts a string for a response.
 pub fn text(s: impl Into<String>) -> StrBytes {
     StrBytes::from_string(s.into())
 }
 
-/// Text of a request that is kept longer than the request.
+/// Copies a request's string so that it can outlive the request.
 pub fn owned(s: Option<&StrBytes>) -> Option<String> {
     s.map(ToString::to_string)
 }

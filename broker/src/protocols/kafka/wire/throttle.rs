@@ -1,5 +1,5 @@
-//! Where an answer says how long its client has to pause: that is known only when the answer is
-//! there.
+//! Patches `throttle_time_ms` into an encoded response, because the throttle time is known only
+//! once the response exists.
 
 use super::layout::{BYTES, Field, INT16, INT32, INT64, STRING, Shape, UUID, nested, structs};
 use super::reply::Reply;
@@ -8,14 +8,14 @@ use crate::protocols::kafka::api::table::Api;
 use bytes::BytesMut;
 use kafka_protocol::messages::ApiKey;
 
-/// Length and correlation id, with which every answer begins.
+/// The length and correlation ID with which every response starts.
 const HEAD_BYTES: usize = 8;
 
-/// The first version with `throttle_time_ms`, and what comes before that; `None` where no version
+/// The first version with `throttle_time_ms`, and the fields that precede it. `None` if no version
 /// has it.
 fn place(api: i16) -> Option<(i16, &'static [Field])> {
     let Ok(api) = ApiKey::try_from(api) else {
-        // Newer than those that the codec knows.
+        // An API that is newer than those the codec knows.
         return Some((0, &[]));
     };
     Some(match api {
@@ -87,13 +87,13 @@ const TOKENS: &[Field] = &[
     ]),
 ];
 
-/// Whether answers of some version can tell of a pause.
+/// Whether any version of the API's response has a throttle time.
 pub fn is_told(api: &Api) -> bool {
     place(api.key).is_some()
 }
 
-/// Says in an answer how long its client has to pause. Clients of versions that cannot be told
-/// find out as they are not read.
+/// Sets the throttle time in a response. With versions that lack the field, the client notices only
+/// that its connection is not read.
 pub fn tell(reply: &mut Reply, api: &Api, version: i16, pause_ms: u64) {
     let Some(first) = reply.pieces.first_mut() else {
         return;
@@ -112,8 +112,8 @@ pub fn tell(reply: &mut Reply, api: &Api, version: i16, pause_ms: u64) {
 fn found(answer: &[u8], api: &Api, version: i16) -> Option<usize> {
     let (_, before) = place(api.key).filter(|(since, _)| *since <= version)?;
     let flexible = api.layout.flexible;
-    // The head of flexible answers has tagged fields, of which there are none. That of ApiVersions
-    // is for clients that do not know yet what version they get.
+    // A flexible response header ends with an empty list of tagged fields. ApiVersions is the
+    // exception, because the client does not yet know which version it will receive.
     let has_tags = version >= flexible && api.key != ApiKey::ApiVersions as i16;
     let body = HEAD_BYTES + usize::from(has_tags);
     let first = Shape {
@@ -147,7 +147,7 @@ mod tests {
         TxnOffsetCommitResponse,
     };
 
-    /// Each answer with a pause that was told afterwards is the one that has it from the beginning.
+    /// Checks that a response with a patched throttle time equals one that was encoded with it.
     macro_rules! check {
         ($checked:ident: $($request:ident $response:expr;)*) => {$(
             $checked.insert(<$request as Request>::KEY);
@@ -158,7 +158,7 @@ mod tests {
                     let encode = |pause_ms: i32| {
                         let mut responses = [$response];
                         responses[0].throttle_time_ms = pause_ms;
-                        head.encode(&responses[0]).expect("an answer")
+                        head.encode(&responses[0]).expect("a response")
                     };
                     let mut told = encode(0);
                     tell(&mut told, api, version, 16_909_060);
