@@ -33,7 +33,8 @@ const DEPTH_MAX: usize = 32;
 /// Translates `pattern`. Groups keep their numbers and names.
 ///
 /// # Errors
-/// When the pattern is malformed or uses syntax without an equivalent. `fancy-regex` finds more.
+/// Fails if the pattern is malformed or uses syntax without an equivalent. `fancy-regex` detects
+/// further errors.
 pub fn translate(pattern: &str) -> Result<String, String> {
     let unquoted = unquote(pattern);
     let mut translator = Translator {
@@ -71,7 +72,7 @@ fn hex(c: char) -> String {
     format!(r"\x{{{:x}}}", u32::from(c))
 }
 
-/// What an escape stands for.
+/// The meaning of an escape.
 enum Atom {
     Literal(char),
     /// Translated; also valid inside a class.
@@ -137,7 +138,7 @@ impl<'a> Translator<'a> {
         digits
     }
 
-    /// Translates what begins with `c` outside a class.
+    /// Translates the token that starts with `c` outside a class.
     fn token(&mut self, c: char) -> Result<(), String> {
         let atom = match c {
             '(' => return self.open_group(),

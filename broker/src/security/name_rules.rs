@@ -1,20 +1,20 @@
-//! How the name in a certificate becomes a user's: Kafka's `ssl.principal.mapping.rules`, with the
-//! same results to the letter, since rules and quotas of users hold them.
+//! Maps a certificate's subject to a user name by Kafka's `ssl.principal.mapping.rules`. The
+//! results must match Kafka's exactly, because ACLs and quotas refer to them.
 
 use super::java_pattern;
 use fancy_regex::{Captures, Regex};
 use std::sync::Arc;
 
-/// Rules, of which the first that fits counts.
+/// A list of mapping rules. The first that matches applies.
 #[derive(Debug, Clone)]
 pub struct NameRules(Arc<[Rule]>);
 
 #[derive(Debug)]
 enum Rule {
-    /// The name as it is.
+    /// Keeps the subject unchanged.
     Default,
     Replace {
-        /// Fits whole names only.
+        /// The pattern, anchored to match the whole subject.
         whole: Box<Regex>,
         pattern: Box<Regex>,
         replacement: Vec<Part>,
@@ -37,7 +37,7 @@ enum Letters {
     Capital,
 }
 
-/// Names stay as they are.
+/// Keeps subjects unchanged.
 impl Default for NameRules {
     fn default() -> Self {
         NameRules(Arc::new([Rule::Default]))
@@ -45,10 +45,10 @@ impl Default for NameRules {
 }
 
 impl NameRules {
-    /// Reads `DEFAULT` and `RULE:PATTERN/REPLACEMENT/[L|U]`, comma-separated.
+    /// Parses a comma-separated list of `DEFAULT` and `RULE:PATTERN/REPLACEMENT/[L|U]`.
     ///
     /// # Errors
-    /// What is wrong with the first that is no rule.
+    /// Describes the first invalid rule.
     pub fn parse(text: &str) -> Result<NameRules, String> {
         let mut rules = Vec::new();
         let mut rest = text.trim();
@@ -61,7 +61,7 @@ impl NameRules {
             let after = after.trim_start();
             if !after.is_empty() && !after.starts_with(',') {
                 return Err(format!(
-                    "\"{after}\" stands behind a rule: put a comma between two"
+                    "unexpected \"{after}\" after a rule: put a comma between rules"
                 ));
             }
             rules.push(rule);
@@ -70,8 +70,9 @@ impl NameRules {
         Ok(NameRules(rules.into()))
     }
 
-    /// The user of that name; `None` where no rule fits. Also `None` if a pattern exceeds the limit
-    /// on backtracking: a later rule could map the name to the wrong user.
+    /// Maps a subject to a user name. Returns `None` if no rule matches, and also if a pattern
+    /// exceeds the backtracking limit, because a later rule could map the subject to the wrong
+    /// user.
     pub fn user(&self, name: &str) -> Option<String> {
         let first = self.0.iter().find_map(|rule| rule.apply(name).transpose());
         first?.ok()
@@ -79,7 +80,7 @@ impl NameRules {
 }
 
 impl Rule {
-    /// The first rule, and what stands behind it.
+    /// Parses the first rule and returns the remaining text.
     fn parse(text: &str) -> Result<(Rule, &str), String> {
         if let Some(rest) = text.strip_prefix("DEFAULT") {
             return Ok((Rule::Default, rest));
@@ -90,14 +91,14 @@ impl Rule {
             Some((pattern, replacement, rest))
         });
         let (pattern, replacement, rest) = parts.ok_or_else(|| {
-            format!("\"{text}\" is no rule: write DEFAULT or RULE:PATTERN/REPLACEMENT/")
+            format!("invalid rule \"{text}\": write DEFAULT or RULE:PATTERN/REPLACEMENT/")
         })?;
         let (letters, rest) = match rest.as_bytes().first() {
             Some(b'L') => (Letters::Small, &rest[1..]),
             Some(b'U') => (Letters::Capital, &rest[1..]),
             _ => (Letters::AsTheyAre, rest),
         };
-        let unreadable = |reason| format!("the pattern \"{pattern}\" cannot be read: {reason}");
+        let unreadable = |reason| format!("invalid pattern \"{pattern}\": {reason}");
         let translated = java_pattern::translate(pattern).map_err(unreadable)?;
         let compile = |text: &str| Regex::new(text).map_err(|error| unreadable(error.to_string()));
         let pattern = compile(&translated)?;
@@ -145,7 +146,7 @@ fn up_to_slash(text: &str) -> Option<(&str, &str)> {
     Some((&text[..slash], &text[slash + 1..]))
 }
 
-/// As Java replaces: where a match ends, an empty one may follow.
+/// Replaces all matches as Java does: an empty match may follow directly after a match.
 fn replace_all(pattern: &Regex, text: &str, replacement: &[Part]) -> fancy_regex::Result<String> {
     let mut replaced = String::new();
     let (mut copied, mut from) = (0, 0);
@@ -178,8 +179,8 @@ fn expand(replacement: &[Part], groups: &Captures<'_, str>, into: &mut String) {
 /// `$1` and `${name}` stand for groups, and a backslash makes the next character a literal.
 ///
 /// # Errors
-/// Where Kafka fails when it applies the rule. Taking such a reference as text would map all
-/// certificates to one user.
+/// Fails for references on which Kafka fails when it applies the rule. Treating them as text would
+/// map all certificates to one user.
 fn parse_replacement(replacement: &str, pattern: &Regex) -> Result<Vec<Part>, String> {
     let mut parts = Vec::new();
     let mut chars = replacement.chars();
@@ -218,7 +219,7 @@ fn parse_reference<'a>(text: &'a str, pattern: &Regex) -> Result<(Part, &'a str)
         None if pattern.captures_len() == 1 => {
             Err("refers to a group, but the pattern has none".to_owned())
         }
-        // Kafka takes a number beyond the pattern's groups as text.
+        // Kafka treats a number beyond the pattern's groups as text.
         None => Ok((Part::Literal('$'), text)),
     }
 }
@@ -232,7 +233,7 @@ mod tests {
         NameRules::parse(rules).expect(rules).user(name)
     }
 
-    /// The right side was printed by Apache Kafka's `SslPrincipalMapper`.
+    /// The expected users come from Apache Kafka's `SslPrincipalMapper`.
     #[test]
     fn names_become_what_they_are_to_kafka() {
         const ANN: &str = "CN=Ann,OU=Dev,O=Acme\\, Inc,C=DE";
@@ -324,10 +325,10 @@ mod tests {
     #[test]
     fn what_is_no_rule_is_refused() {
         for (rules, reason) in [
-            ("default", "is no rule"),
+            ("default", "invalid rule"),
             ("RULE:a/b", "write DEFAULT or RULE:PATTERN/REPLACEMENT/"),
             ("RULE:a/b/LDEFAULT", "put a comma"),
-            ("RULE:(/b/", "the pattern \"(\" cannot be read"),
+            ("RULE:(/b/", "invalid pattern \"(\""),
             ("RULE:\\y/b/", "\\y is not supported"),
             ("RULE:CN=(?<cn>.*)/${name}/", "no group has that name"),
             ("RULE:CN=(?<cn>.*)/$cn/", "a $ without a group"),

@@ -1,28 +1,28 @@
-//! Whom a connection belongs to.
+//! The identity of a connection.
 
 use super::printable;
 use std::fmt;
 use std::sync::Arc;
 
-/// Kafka's name of somebody who has not said who they are.
+/// Kafka's name for an unauthenticated client.
 const ANONYMOUS: &str = "ANONYMOUS";
-/// The one kind of principals there is.
+/// The only supported principal type.
 const USER: &str = "User:";
 
-/// A user, by the name that rules name.
+/// A user, as ACLs name it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Principal {
-    /// With its kind, as it stands in rules.
+    /// Includes the type prefix, as in ACLs.
     text: Arc<str>,
 }
 
 impl Principal {
-    /// Whoever came in by a listener without a login.
+    /// The principal of a client on a listener without authentication.
     pub fn anonymous() -> Principal {
         Principal::named(ANONYMOUS)
     }
 
-    /// Whoever has proved to be the user of that name.
+    /// The principal of the authenticated user `name`.
     pub fn named(name: &str) -> Principal {
         Principal {
             text: format!("{USER}{name}").into(),
@@ -34,13 +34,13 @@ impl Principal {
         self.text.strip_prefix(USER).unwrap_or(&self.text)
     }
 
-    /// `User:NAME`, as rules have it.
+    /// `User:NAME`, as in ACLs.
     pub fn as_text(&self) -> &str {
         &self.text
     }
 }
 
-/// For people: what a terminal would take for a command is shown as text.
+/// Escapes characters that a terminal would interpret as commands.
 impl fmt::Display for Principal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&printable(&self.text))

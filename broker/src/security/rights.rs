@@ -1,4 +1,4 @@
-//! What can be allowed, in Kafka's words: operations on resources.
+//! Kafka's ACL operations and resource types.
 
 use std::fmt;
 
@@ -14,7 +14,7 @@ macro_rules! numbered {
         impl $name {
             pub const EVERY: &[$name] = &[$($name::$variant),*];
 
-            /// By Kafka's number; `None` for those that stand for several.
+            /// Converts from Kafka's code. Returns `None` for codes that stand for several values.
             pub fn of_number(number: i8) -> Option<$name> {
                 match number {
                     $($number => Some($name::$variant),)*
@@ -26,7 +26,7 @@ macro_rules! numbered {
 }
 
 numbered! {
-    /// What is done to a resource; the numbers are Kafka's (`AclOperation`).
+    /// An operation on a resource, with the codes of Kafka's `AclOperation`.
     Operation {
         All = 2,
         Read = 3,
@@ -46,7 +46,7 @@ numbered! {
 }
 
 numbered! {
-    /// What something is done to; the numbers are Kafka's (`ResourceType`).
+    /// A resource type, with the codes of Kafka's `ResourceType`.
     Resource {
         Topic = 2,
         Group = 3,
@@ -57,10 +57,10 @@ numbered! {
     }
 }
 
-/// The name of the one resource that is a cluster.
+/// The name of the only cluster resource.
 pub const CLUSTER: &str = "kafka-cluster";
 
-/// An operation on a kind of resource.
+/// An operation on a resource type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Right {
     pub operation: Operation,
@@ -68,7 +68,7 @@ pub struct Right {
 }
 
 impl Resource {
-    /// All that can be done to one.
+    /// The operations that apply to this resource type.
     pub const fn operations(self) -> &'static [Operation] {
         use Operation::*;
         match self {
@@ -100,7 +100,7 @@ impl Resource {
 }
 
 impl Operation {
-    /// Whether a rule that allows this allows `asked` as well. One that denies it denies no more.
+    /// Whether an ACL that allows this operation also allows `requested`. Deny ACLs imply nothing.
     pub const fn implies(self, asked: Operation) -> bool {
         use Operation::*;
         match asked {

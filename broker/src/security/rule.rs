@@ -1,4 +1,4 @@
-//! A rule: who may, or may not, do what to what. Kafka calls it an ACL.
+//! An ACL binding, which allows or denies a principal an operation on a resource.
 
 use super::principal::Principal;
 use super::rights::{Operation, Resource};
@@ -6,9 +6,9 @@ use std::fmt;
 use std::net::IpAddr;
 use tidelog_address::hosts;
 
-/// Everyone, every name, every address.
+/// The wildcard for a name or a host.
 pub const ANY: &str = "*";
-/// Everyone, as a principal.
+/// The wildcard principal.
 pub const EVERYONE: &str = "User:*";
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -20,16 +20,16 @@ pub struct Rule {
     /// An IP address, a network, or [`ANY`].
     pub host: String,
     pub operation: Operation,
-    /// Otherwise it allows.
+    /// True for a deny ACL, false for an allow ACL.
     pub denies: bool,
 }
 
-/// Which names a rule is for.
+/// The resource names that an ACL applies to.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Pattern {
-    /// That one, or with [`ANY`] all.
+    /// Exactly this name, or all names if it is [`ANY`].
     Literal(String),
-    /// All that begin so.
+    /// All names with this prefix.
     Prefixed(String),
 }
 
@@ -39,7 +39,7 @@ impl Pattern {
         name
     }
 
-    /// Whether it is for that name.
+    /// Whether the pattern matches `name`.
     pub fn covers(&self, name: &str) -> bool {
         match self {
             Pattern::Literal(own) => own == ANY || own == name,
@@ -49,13 +49,13 @@ impl Pattern {
 }
 
 impl Rule {
-    /// Whether it is about that user at that address.
+    /// Whether the ACL applies to this principal at this address.
     pub fn is_for(&self, principal: &Principal, address: IpAddr) -> bool {
         let is_theirs = self.principal == EVERYONE || self.principal == principal.as_text();
         is_theirs && hosts::covers(&self.host, address)
     }
 
-    /// Whether it says anything about that operation.
+    /// Whether the ACL applies to this operation.
     pub fn is_about(&self, operation: Operation) -> bool {
         self.operation == operation
             || self.operation == Operation::All
@@ -63,7 +63,7 @@ impl Rule {
     }
 }
 
-/// As people read it: `User:ann may Read Topic a- (prefixed) from *`.
+/// Human-readable form: `User:ann may Read Topic a- (prefixed) from *`.
 impl fmt::Display for Rule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (may, name) = (

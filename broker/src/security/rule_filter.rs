@@ -1,11 +1,11 @@
-//! Finds rules by what they say, as administrators ask for them (Kafka's `AclBindingFilter`).
+//! Selects ACLs by their fields, like Kafka's `AclBindingFilter`.
 
 use super::rights::{Operation, Resource};
 use super::rule::{Pattern, Rule};
 use super::rule_index::Rules;
 use std::sync::Arc;
 
-/// What a rule has to say to be found; `None`: anything.
+/// The values that an ACL must have to match. `None` matches anything.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct RuleFilter {
     pub resource: Option<Resource>,
@@ -17,13 +17,13 @@ pub struct RuleFilter {
     pub denies: Option<bool>,
 }
 
-/// Which patterns are found, and what they have to do with the name that is asked for.
+/// The pattern types that match, and how they are compared with the filter's name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Patterns {
-    /// Those with exactly that name, of either kind.
+    /// Patterns of either type with exactly that name.
     #[default]
     Any,
-    /// Those that are for that name.
+    /// Patterns that apply to that name.
     Match,
     Literal,
     Prefixed,
@@ -52,16 +52,16 @@ impl RuleFilter {
         is_kind && self.name.as_ref().is_none_or(is_named)
     }
 
-    /// Those of the rules that it finds.
+    /// The ACLs in `acls` that match.
     pub fn among(&self, rules: &Rules) -> Vec<Arc<Rule>> {
         match self.only() {
-            // Tools that keep rules in step take them away one by one, in thousands.
+            // Avoid a scan: tools that synchronize ACLs delete thousands of them one by one.
             Some(only) => rules.get(&only).cloned().into_iter().collect(),
             None => rules.iter().filter(|r| self.finds(r)).cloned().collect(),
         }
     }
 
-    /// The one rule that it can find, if it leaves nothing open.
+    /// The only ACL that can match, if the filter specifies every field.
     fn only(&self) -> Option<Rule> {
         let name = self.name.clone()?;
         Some(Rule {
@@ -99,7 +99,7 @@ mod tests {
                 Patterns::Prefixed,
             ][..],
         );
-        // Mostly parts of a rule that may be there, so that filters find something.
+        // Derive filters from possible ACLs, so that they often match.
         (rule(), patterns, any::<[bool; 6]>()).prop_map(|(like, patterns, is_open)| {
             let [resource, name, principal, host, operation, denies] = is_open;
             RuleFilter {
@@ -114,7 +114,7 @@ mod tests {
         })
     }
 
-    /// All sorts of rules.
+    /// Generates arbitrary sets of ACLs.
     fn rules() -> impl Strategy<Value = Rules> {
         let some = prop::collection::vec(rule(), 0..40);
         some.prop_map(|rules| rules.into_iter().collect())
@@ -127,7 +127,7 @@ mod tests {
             mut filter in filter(),
             like in any::<prop::sample::Index>(),
         ) {
-            // Also the filter that leaves nothing open, for a rule that is there.
+            // Also cover a fully specified filter for an existing ACL.
             if !rules.is_empty() && filter.patterns == Patterns::Literal {
                 let rule = rules.iter().nth(like.index(rules.len())).unwrap();
                 filter = RuleFilter {
@@ -148,7 +148,7 @@ mod tests {
             prop_assert_eq!(filter.among(&rules), slowly);
         }
 
-        /// What MATCH finds for a name is what decides about that name.
+        /// The ACLs that MATCH finds for a name are exactly those that decide access to it.
         #[test]
         fn without_what_match_finds_no_rule_is_left_for_the_name(
             rules in rules(),

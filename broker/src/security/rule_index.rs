@@ -1,4 +1,4 @@
-//! Finds the rules for a name and a user among thousands.
+//! An index that finds the ACLs for a resource and a principal among thousands.
 
 use super::principal::Principal;
 use super::rights::{Operation, Resource};
@@ -10,28 +10,28 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use tidelog_address::hosts;
 
-/// Where more than one of so many rules has changed, an index is made anew.
+/// The index is rebuilt if more than one in this many ACLs has changed.
 const REBUILT_ABOVE: usize = 4;
 
 const BASIS: u64 = 0xcbf2_9ce4_8422_2325;
 const PRIME: u64 = 0x0100_0000_01b3;
 
-/// All rules that there are.
+/// The set of all ACLs.
 pub type Rules = SharedSet<Rule>;
 
-/// The rules of one version of the metadata. Versions share what does not differ: there may be
-/// thousands of rules, and a new version with each.
+/// The ACLs of one metadata version. Versions share unchanged parts, because there may be thousands
+/// of ACLs and each one creates a version.
 #[derive(Debug, Clone, Default)]
 pub struct RuleIndex {
-    /// By their patterns and principals.
+    /// Keyed by the hash of pattern and principal.
     rules: SharedMap<Vec<Arc<Rule>>>,
-    /// How many there are of each pattern, whoever they are for.
+    /// The number of ACLs for each pattern, across all principals.
     patterns: SharedMap<usize>,
-    /// How many prefixed ones there are, by the length of the prefix in bytes.
+    /// The number of prefixed ACLs for each prefix length in bytes.
     lengths: BTreeMap<(Resource, usize), usize>,
 }
 
-/// Which names a pattern is for: a prefix, if it is one, and its text.
+/// A resource pattern: its resource type, whether it is a prefix, and its text.
 type Names<'a> = (Resource, bool, &'a str);
 
 fn names(rule: &Rule) -> Names<'_> {
@@ -39,8 +39,8 @@ fn names(rule: &Rule) -> Names<'_> {
     (rule.resource, is_prefix, rule.pattern.name())
 }
 
-/// FNV-1a: the hash of a name goes on from that of any beginning of it. Whoever chooses names with
-/// the hash of another one is at most refused what no rule is for.
+/// FNV-1a, so that the hash of a name extends the hash of any of its prefixes. A crafted collision
+/// can at most deny access to a resource that has no ACLs.
 fn hash(begun: u64, text: &str) -> u64 {
     let bytes = text.bytes();
     bytes.fold(begun, |hash, byte| {
@@ -48,7 +48,7 @@ fn hash(begun: u64, text: &str) -> u64 {
     })
 }
 
-/// Where the hash of such names begins.
+/// The initial hash value for patterns of this kind.
 fn begun(resource: Resource, is_prefix: bool) -> u64 {
     let kind = (resource as u64) << 1 | u64::from(is_prefix);
     (BASIS ^ kind).wrapping_mul(PRIME)
@@ -58,14 +58,14 @@ fn hash_both(names: u64, principal: u64) -> u64 {
     (names ^ principal.rotate_left(32)).wrapping_mul(PRIME)
 }
 
-/// What rules say of a request.
+/// The result of evaluating the ACLs for a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
     Allowed(Arc<Rule>),
     Denied(Arc<Rule>),
-    /// There are rules for the name, and none for this.
+    /// The resource has ACLs, but none applies to this request.
     Unmentioned,
-    /// No rule of anyone's is for the name.
+    /// No ACL of any principal matches the resource.
     NoRules,
 }
 
@@ -76,7 +76,7 @@ impl RuleIndex {
         index
     }
 
-    /// That of the rules `after`, where this one is that of `before`.
+    /// Derives the index of `after` from this one, which is the index of `before`.
     pub fn changed(&self, before: &Rules, after: &Rules) -> RuleIndex {
         let (gone, new) = before.differences(after);
         if gone.len() + new.len() > after.len() / REBUILT_ABOVE {
@@ -115,7 +115,8 @@ impl RuleIndex {
         }
     }
 
-    /// What the rules say of `principal` at `address` who wants to do `operation` to `name`.
+    /// Evaluates the ACLs for `principal` at `address` performing `operation` on the resource
+    /// `name`.
     pub fn judge(
         &self,
         (principal, address): (&Principal, IpAddr),
@@ -133,7 +134,7 @@ impl RuleIndex {
                 let counts = |rule: &&Arc<Rule>| {
                     rule.is_about(operation)
                         && hosts::covers(&rule.host, address)
-                        // Others may have the same hash.
+                        // Rule out hash collisions.
                         && rule.principal == principal
                         && self::names(rule) == names
                 };
@@ -148,7 +149,7 @@ impl RuleIndex {
         verdict
     }
 
-    /// The patterns of rules that are for a name, with their hashes.
+    /// The ACL patterns that match `name`, with their hashes.
     fn covering<'a>(
         &'a self,
         resource: Resource,
@@ -164,7 +165,7 @@ impl RuleIndex {
         let mut read = (0, begun(resource, true));
         let lengths = self.lengths.range((resource, 0)..=(resource, name.len()));
         let prefixed = lengths.filter_map(move |((_, length), _)| {
-            // Not where a letter would be cut in two.
+            // Skip lengths that would split a character.
             let beginning = name.get(..*length)?;
             read = (*length, hash(read.1, name.get(read.0..*length)?));
             Some(((resource, true, beginning), read.1))
@@ -179,7 +180,7 @@ pub(super) mod strategies {
     use super::*;
     use proptest::prelude::*;
 
-    /// Rules that have much to do with each other.
+    /// Generates ACLs that overlap often.
     pub fn rule() -> impl Strategy<Value = Arc<Rule>> {
         let pattern = ("[ab*]{1,3}", any::<bool>()).prop_map(|(name, is_prefix)| match is_prefix {
             true => Pattern::Prefixed(name),
@@ -209,7 +210,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// By looking at every rule.
+    /// Evaluates by scanning every ACL.
     fn judge_slowly(
         rules: &[Arc<Rule>],
         (principal, address): (&Principal, IpAddr),
@@ -240,7 +241,7 @@ mod tests {
                 Verdict::Denied(_) | Verdict::Unmentioned => Some(false),
                 Verdict::NoRules => None,
             };
-            // Each version is made of the one before, and then all at once.
+            // Check both the incrementally updated index and a rebuilt one.
             let (mut index, mut known) = (RuleIndex::default(), Rules::default());
             for changed in changes {
                 let before = known.clone();

@@ -1,22 +1,23 @@
-//! Events on their way to the log. What repeats itself is counted instead of kept: a client that is
-//! refused the same a thousand times a second makes one line in [`WINDOW_MS`].
+//! Events that wait to be written. Repeated events are counted instead of queued: a client that
+//! receives the same denial a thousand times per second produces one line per [`WINDOW_MS`].
 
 use super::event::Event;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// How long an event speaks for those like it.
+/// The period over which repeats of an event are aggregated.
 pub const WINDOW_MS: i64 = 10_000;
-/// How often what is counted is looked through.
+/// Interval between scans of the repeat counters.
 const LOOK_EVERY_MS: i64 = 1_000;
-/// Different events that are looked out for at a time. Others are kept each.
+/// Maximum number of distinct events tracked for deduplication. Further events are queued
+/// individually.
 const RECENT_MAX: usize = 4_096;
 
-/// An event as it will be a line.
+/// A queued event, which becomes one line.
 #[derive(Debug, Clone)]
 pub struct Noted {
     pub at_ms: i64,
-    /// How often it has happened again since the line before.
+    /// Number of repeats since the previous line.
     pub repeated: u64,
     pub event: Arc<Event>,
 }
@@ -24,7 +25,7 @@ pub struct Noted {
 #[derive(Debug)]
 struct Recent {
     event: Arc<Event>,
-    /// When the last line was made.
+    /// The time at which the last line was queued.
     told_ms: i64,
     last_ms: i64,
     repeated: u64,
@@ -32,7 +33,7 @@ struct Recent {
 
 #[derive(Debug)]
 pub struct Queue {
-    /// It takes no more beyond that.
+    /// The queue accepts no more events beyond this size.
     max_bytes: usize,
     bytes: usize,
     waiting: Vec<Noted>,
@@ -57,14 +58,14 @@ impl Queue {
         }
     }
 
-    /// Takes an event. Those with the same `key`, if they have one, are the same. Returns whether
-    /// there was room.
+    /// Queues an event. Events with the same `key` are duplicates. Returns false if the queue is
+    /// full.
     pub fn note(&mut self, key: Option<u64>, now_ms: i64, event: impl FnOnce() -> Event) -> bool {
         self.note_within(RECENT_MAX, key, now_ms, event)
     }
 
-    /// As [`Queue::note`], for an event that stands for many. Its repetitions are counted even when
-    /// other events have used up the capacity for that.
+    /// Like [`Queue::record`], for a summary event. Its repeats are counted even if other events
+    /// have used up the deduplication capacity.
     pub fn note_summary(&mut self, key: u64, now_ms: i64, event: impl FnOnce() -> Event) -> bool {
         self.note_within(2 * RECENT_MAX, Some(key), now_ms, event)
     }
@@ -112,7 +113,8 @@ impl Queue {
         });
     }
 
-    /// Makes lines of what was counted for long enough; with `is_last`, of all.
+    /// Queues a line for each repeat counter whose window has ended, or for all of them if
+    /// `is_last` is set.
     pub fn sum_up(&mut self, now_ms: i64, is_last: bool) {
         if !is_last && (0..LOOK_EVERY_MS).contains(&(now_ms - self.looked_ms)) {
             return;
@@ -120,7 +122,7 @@ impl Queue {
         self.looked_ms = now_ms;
         let mut counted = Vec::new();
         self.recent.retain(|_, recent| {
-            // A clock that was set back ends a window as well.
+            // A clock that moved backwards also ends a window.
             let is_over = !(0..WINDOW_MS).contains(&(now_ms - recent.told_ms));
             if !is_over && !is_last {
                 return true;
@@ -137,7 +139,7 @@ impl Queue {
         }
     }
 
-    /// Whether something is counted that will be a line.
+    /// Whether any events are being tracked for repeats.
     pub fn counts(&self) -> bool {
         !self.recent.is_empty()
     }
@@ -150,7 +152,7 @@ impl Queue {
         self.bytes
     }
 
-    /// All that waits, in the order in which it came.
+    /// Takes all queued events, in arrival order.
     pub fn take(&mut self) -> Vec<Noted> {
         self.bytes = 0;
         std::mem::take(&mut self.waiting)
@@ -194,11 +196,11 @@ mod tests {
         queue.sum_up(3 * WINDOW_MS, false);
         assert_eq!(queue.take()[0].repeated, 9_999);
         queue.sum_up(4 * WINDOW_MS, false);
-        assert!(queue.is_empty() && !queue.counts(), "it is over");
+        assert!(queue.is_empty() && !queue.counts(), "no events remain");
     }
 
     proptest! {
-        /// Each event is in a line, is counted by one, or was refused.
+        /// Each event is written, counted as a repeat or rejected.
         #[test]
         fn nothing_is_forgotten(
             steps in prop::collection::vec((0..6_u64, -500..4_000_i64, any::<bool>()), 0..200),

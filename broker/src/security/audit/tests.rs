@@ -6,13 +6,13 @@ use std::ops::Range;
 
 const LIMIT: Duration = Duration::from_secs(10);
 
-/// An audit log of a few events at a time.
+/// An audit log whose queue holds only a few events.
 fn audit(path: &Path, is_required: bool) -> Audit {
     let sizes = (2_000, Duration::from_millis(1));
     Audit::new(Some(path.to_owned()), is_required, sizes)
 }
 
-/// Somebody fails to log in by each of these names.
+/// Records a failed authentication for each of these users.
 fn fail(audit: &Audit, names: Range<u64>) {
     let listener = Listener::of(&BrokerConfig::default(), "OUT");
     let peer = ([127, 0, 0, 1], 5).into();
@@ -32,17 +32,17 @@ fn until(what: &str, is_so: impl Fn() -> bool) {
 
 #[test]
 fn what_cannot_be_written_is_lost_counted_and_told_later() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let path = folder.path().join("logs/audit");
     let audit = audit(&path, false);
     fail(&audit, 0..100);
-    until("all is lost", || audit.counts().lost == 100);
+    until("all events are dropped", || audit.counts().lost == 100);
     assert_eq!((audit.refusal(), audit.counts().written), (None, 0));
 
-    fs::create_dir(folder.path().join("logs")).expect("made");
+    fs::create_dir(folder.path().join("logs")).expect("create the directory");
     fail(&audit, 100..101);
     until("two lines", || audit.counts().written == 2);
-    let text = fs::read_to_string(&path).expect("there");
+    let text = fs::read_to_string(&path).expect("read the log");
     for part in [
         "\"event\":\"login\",\"result\":\"denied\",\"principal\":\"User:user-100\"",
         "\"address\":\"127.0.0.1\",\"listener\":\"OUT\",\"mechanism\":\"PLAIN\"",
@@ -55,21 +55,21 @@ fn what_cannot_be_written_is_lost_counted_and_told_later() {
 
 #[test]
 fn only_a_required_log_refuses_requests_and_it_loses_nothing() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let path = folder.path().join("logs/audit");
     let audit = audit(&path, true);
     let names = Cell::new(0);
     let fail_anew = |times| fail(&audit, names.replace(names.get() + times)..names.get());
     fail_anew(1);
-    assert_eq!(audit.refusal(), None, "there is room");
+    assert_eq!(audit.refusal(), None, "the queue has space");
     until("the queue is full", || {
         fail_anew(4);
         audit.refusal().is_some()
     });
-    fs::create_dir(folder.path().join("logs")).expect("made");
-    until("it goes on", || audit.refusal().is_none());
+    fs::create_dir(folder.path().join("logs")).expect("create the directory");
+    until("requests are accepted again", || audit.refusal().is_none());
     audit.close(LIMIT);
-    let text = fs::read_to_string(&path).expect("there");
+    let text = fs::read_to_string(&path).expect("read the log");
     assert_eq!(text.lines().count() as u64, names.get());
     let (written, lost) = (names.get(), 0);
     assert_eq!(audit.counts(), Counts { written, lost });
@@ -77,21 +77,21 @@ fn only_a_required_log_refuses_requests_and_it_loses_nothing() {
 
 #[test]
 fn a_closed_log_has_all_that_happened() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let path = folder.path().join("audit");
     let audit = Audit::new(Some(path.clone()), false, (1 << 20, PAUSE));
     for _ in 0..5 {
         fail(&audit, 0..2);
     }
     audit.close(LIMIT);
-    let text = fs::read_to_string(&path).expect("there");
+    let text = fs::read_to_string(&path).expect("read the log");
     assert_eq!(text.lines().count(), 4, "{text}");
     assert_eq!(text.matches("\"repeated\":4").count(), 2, "{text}");
 }
 
 #[test]
 fn permissions_are_noted_only_if_asked_for() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     for notes_allowed in [false, true] {
         let path = folder.path().join(notes_allowed.to_string());
         let mut audit = Audit::new(Some(path.clone()), false, (1 << 20, PAUSE));
@@ -109,7 +109,7 @@ fn permissions_are_noted_only_if_asked_for() {
         }
         audit.recognized(&ann);
         audit.close(LIMIT);
-        let text = fs::read_to_string(&path).expect("there");
+        let text = fs::read_to_string(&path).expect("read the log");
         for (part, is_there) in [
             (
                 "\"result\":\"allowed\",\"principal\":\"User:ann\",\"address\":\"10.0.0.7\"",
@@ -147,14 +147,14 @@ fn decide(audit: &Audit, user: &str, count: u64, is_allowed: bool) {
 
 #[test]
 fn a_flood_of_denials_is_summarized_and_hides_no_other_client() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let path = folder.path().join("audit");
     let audit = Audit::new(Some(path.clone()), true, (QUEUE_BYTES, PAUSE));
     decide(&audit, "mallory", 200_000, false);
     decide(&audit, "ann", 1, false);
     audit.close(LIMIT);
     assert_eq!(audit.counts().lost, 0);
-    let text = fs::read_to_string(&path).expect("there");
+    let text = fs::read_to_string(&path).expect("read the log");
     let parse = |line| serde_json::from_str(line).expect("JSON");
     let lines: Vec<serde_json::Value> = text.lines().map(parse).collect();
     assert!(lines.len() < 50_000, "{} lines", lines.len());
@@ -166,7 +166,7 @@ fn a_flood_of_denials_is_summarized_and_hides_no_other_client() {
 
 #[test]
 fn a_required_log_slows_a_burst_down_and_loses_nothing() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let mut audit = audit(&folder.path().join("audit"), true);
     audit.notes_allowed = true;
     decide(&audit, "ann", 2_000, true);

@@ -1,38 +1,39 @@
-//! What a token says of whom it is for, and until when. As in Kafka's `BrokerJwtValidator`.
+//! Validates a token's subject, audience, issuer and lifetime, like Kafka's `BrokerJwtValidator`.
 
 use super::Proven;
 use crate::config::bearer::ClaimSettings;
 use serde_json::{Map, Value};
 
-/// A session whose token is over by this broker's clock, and by that of its issuer perhaps not.
+/// Session lifetime for a token that has expired by this broker's clock, but is within the allowed
+/// clock skew.
 const SHORTEST_MS: i64 = 1000;
 
-/// Whom a token with a good signature names.
+/// Validates the claims of a token with a valid signature, and returns its identity.
 ///
 /// # Errors
-/// Which claim is missing, or is not what the settings ask for.
+/// Names the claim that is missing or does not match the settings.
 pub fn check(
     claims: &Map<String, Value>,
     wanted: &ClaimSettings,
     now_ms: i64,
 ) -> Result<Proven, String> {
     let skew_ms = wanted.clock_skew_ms;
-    let expires_ms = time_ms(claims, "exp")?.ok_or("it has no end (exp)")?;
+    let expires_ms = time_ms(claims, "exp")?.ok_or("the token has no expiration time (exp)")?;
     if expires_ms <= now_ms.saturating_sub(skew_ms) {
         let ago = now_ms.saturating_sub(expires_ms) / 1000;
-        return Err(format!("its time was over {ago} s ago (exp)"));
+        return Err(format!("the token expired {ago} s ago (exp)"));
     }
-    time_ms(claims, "iat")?.ok_or("it does not say since when it is there (iat)")?;
+    time_ms(claims, "iat")?.ok_or("the token has no issue time (iat)")?;
     if time_ms(claims, "nbf")?.is_some_and(|from| from > now_ms.saturating_add(skew_ms)) {
-        return Err("its time has not come yet (nbf)".to_owned());
+        return Err("the token is not valid yet (nbf)".to_owned());
     }
     check_issuer(claims.get("iss"), wanted.issuer.as_deref())?;
     check_audience(claims.get("aud"), &wanted.audiences)?;
     let subject = claims.get(&wanted.subject).and_then(Value::as_str);
-    // Kafka takes blanks and control characters from both ends, too.
+    // Kafka also trims whitespace and control characters from both ends.
     let user = subject.unwrap_or_default().trim_matches(|c| c <= ' ');
     if user.is_empty() {
-        return Err(format!("it names no user ({})", wanted.subject));
+        return Err(format!("the token names no user ({})", wanted.subject));
     }
     Ok(Proven {
         user: user.to_owned(),
@@ -40,14 +41,14 @@ pub fn check(
     })
 }
 
-/// A time, which claims have in seconds, perhaps with a fraction.
+/// Reads a time claim, which is in seconds and may have a fraction.
 fn time_ms(claims: &Map<String, Value>, name: &str) -> Result<Option<i64>, String> {
     match claims.get(name) {
         None | Some(Value::Null) => Ok(None),
         Some(value) => match value.as_f64() {
-            // What is too large for the type becomes its largest value.
+            // The cast saturates for values that are too large.
             Some(seconds) => Ok(Some((seconds * 1000.0) as i64)),
-            None => Err(format!("its {name} is no time")),
+            None => Err(format!("the token's {name} claim is not a timestamp")),
         },
     }
 }
@@ -59,20 +60,21 @@ fn check_issuer(issuer: Option<&Value>, wanted: Option<&str>) -> Result<(), Stri
     match issuer.and_then(Value::as_str) {
         Some(issuer) if issuer == wanted => Ok(()),
         Some(issuer) => Err(format!(
-            "it is by {issuer:?}, not by {wanted:?} (sasl.oauthbearer.expected.issuer)"
+            "the token's issuer is {issuer:?}, expected {wanted:?} \
+             (sasl.oauthbearer.expected.issuer)"
         )),
-        None => Err("it does not say by whom it is (iss)".to_owned()),
+        None => Err("the token has no issuer (iss)".to_owned()),
     }
 }
 
-/// A token for others must not open this door (RFC 7519, 4.1.3).
+/// Rejects a token that was issued for another audience (RFC 7519, 4.1.3).
 fn check_audience(audience: Option<&Value>, wanted: &[String]) -> Result<(), String> {
     const SETTING: &str = "sasl.oauthbearer.expected.audience";
     let named: Vec<&str> = match audience {
         None | Some(Value::Null) => Vec::new(),
         Some(Value::String(one)) => vec![one],
         Some(Value::Array(all)) => all.iter().filter_map(Value::as_str).collect(),
-        Some(_) => return Err("its aud is no text".to_owned()),
+        Some(_) => return Err("the token's aud claim is not a string or an array".to_owned()),
     };
     if wanted.iter().any(|wanted| named.contains(&&**wanted)) {
         return Ok(());
@@ -80,11 +82,13 @@ fn check_audience(audience: Option<&Value>, wanted: &[String]) -> Result<(), Str
     let shown = named.join(", ");
     match (audience.is_some(), wanted) {
         (false, []) => Ok(()),
-        (true, []) => Err(format!("it is for {shown:?}: set {SETTING} to that")),
+        (true, []) => Err(format!(
+            "the token's audience is {shown:?}: set {SETTING} to that value"
+        )),
         (_, wanted) => {
             let wanted = wanted.join(", ");
             Err(format!(
-                "it is for {shown:?}, not for {wanted:?} ({SETTING})"
+                "the token's audience is {shown:?}, expected {wanted:?} ({SETTING})"
             ))
         }
     }
@@ -114,7 +118,7 @@ mod tests {
     }
 
     fn ends_at(claims: Value) -> i64 {
-        judged(claims, "", "").expect("good").ends_at_ms
+        judged(claims, "", "").expect("a valid token").ends_at_ms
     }
 
     #[test]
@@ -123,7 +127,7 @@ mod tests {
         assert_eq!(ends_at(json!({"exp": 1_000_100.5})), 1_000_100_500);
         assert_eq!(ends_at(json!({"exp": 1e300})), i64::MAX);
         let late = ends_at(json!({"exp": 999_971}));
-        assert_eq!(late, NOW_MS + 1000, "the clocks may differ");
+        assert_eq!(late, NOW_MS + 1000, "clock skew is tolerated");
         assert_eq!(ends_at(json!({"nbf": 1_000_029})), 1_000_100_000);
     }
 
@@ -132,7 +136,7 @@ mod tests {
         for (claims, expected) in [
             (json!({"exp": null}), "exp"),
             (json!({"exp": "soon"}), "exp"),
-            (json!({"exp": 999_970}), "over 30 s ago"),
+            (json!({"exp": 999_970}), "expired 30 s ago"),
             (json!({"exp": -1e300}), "exp"),
             (json!({"iat": null}), "iat"),
             (json!({"nbf": 1_000_031}), "nbf"),
@@ -145,7 +149,7 @@ mod tests {
             ),
             (json!({"aud": []}), "set sasl.oauthbearer.expected.audience"),
         ] {
-            let refused = judged(claims, "", "").expect_err("refused");
+            let refused = judged(claims, "", "").expect_err("an invalid token");
             assert!(refused.contains(expected), "{refused}");
         }
         let user = judged(json!({"sub": " ann\n"}), "", "").map(|proven| proven.user);

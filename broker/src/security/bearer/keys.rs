@@ -1,4 +1,4 @@
-//! Public keys as issuers of tokens publish them (RFC 7517), and what they check (RFC 7518).
+//! JSON Web Keys (RFC 7517) and signature verification (RFC 7518).
 
 use super::token::Token;
 use base64::Engine as _;
@@ -11,7 +11,7 @@ use serde_json::Value;
 use std::fmt;
 use std::ops::RangeInclusive;
 
-/// Shorter ones are not safe, and longer ones take long.
+/// Supported RSA modulus sizes. Shorter keys are insecure and longer ones are slow.
 const RSA_BYTES: RangeInclusive<usize> = 256..=1024;
 
 /// Describes a [`KeySet`] that is empty.
@@ -23,7 +23,7 @@ pub struct KeySet(Vec<Key>);
 
 struct Key {
     id: Option<String>,
-    /// The one algorithm that it is for, if it says so.
+    /// The only algorithm that the key may be used with, if it declares one.
     algorithm: Option<String>,
     public: Public,
 }
@@ -40,22 +40,22 @@ enum Curve {
     Ed25519,
 }
 
-/// Why a signature proves nothing.
+/// The reason why a signature was not verified.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Unproven {
-    /// Newer keys change nothing.
+    /// The token is invalid, and refreshing the keys would not help.
     Wrong(String),
-    /// There is no such key, or none by that name.
+    /// No key matches the token, or none has its key ID.
     UnknownKey,
 }
 
-/// How a kind of signatures is checked.
+/// The verification method of a signature algorithm.
 enum Check {
     Rsa(&'static RsaParameters),
     Curve(Curve, &'static dyn VerificationAlgorithm),
 }
 
-/// None of those with a shared secret is here: anybody can sign with a key that is public.
+/// HMAC algorithms are deliberately absent: anyone could sign with a public key as the secret.
 fn check_of(algorithm: &str) -> Option<Check> {
     Some(match algorithm {
         "RS256" => Check::Rsa(&signature::RSA_PKCS1_2048_8192_SHA256),
@@ -66,13 +66,13 @@ fn check_of(algorithm: &str) -> Option<Check> {
         "PS512" => Check::Rsa(&signature::RSA_PSS_2048_8192_SHA512),
         "ES256" => Check::Curve(Curve::P256, &signature::ECDSA_P256_SHA256_FIXED),
         "ES384" => Check::Curve(Curve::P384, &signature::ECDSA_P384_SHA384_FIXED),
-        // The second is its name since RFC 9864.
+        // RFC 9864 names the algorithm `Ed25519`.
         "EdDSA" | "Ed25519" => Check::Curve(Curve::Ed25519, &signature::ED25519),
         _ => return None,
     })
 }
 
-/// A key as it is published.
+/// A key as it appears in a JWKS.
 #[derive(Deserialize)]
 struct Published {
     kty: String,
@@ -88,10 +88,10 @@ struct Published {
 }
 
 impl KeySet {
-    /// Reads a JWKS. Keys that cannot verify a token are left out, so the result may be empty.
+    /// Parses a JWKS. Keys that cannot verify a token are skipped, so the result may be empty.
     ///
     /// # Errors
-    /// When the text is not a JWKS.
+    /// Fails if the text is not a JWKS.
     pub fn read(text: &[u8]) -> Result<KeySet, String> {
         #[derive(Deserialize)]
         struct Set {
@@ -99,7 +99,9 @@ impl KeySet {
         }
         let text = tidelog_text::decode(text).map_err(|error| error.to_string())?;
         let set: Result<Set, _> = serde_json::from_str(&text);
-        let set = set.map_err(|_| r#"it is no JWKS, which begins with {"keys": ["#.to_owned())?;
+        let set = set.map_err(|_| {
+            r#"the document is not a JWKS, which starts with {"keys": ["#.to_owned()
+        })?;
         let keys = set.keys.into_iter().filter_map(|key| {
             let published: Published = serde_json::from_value(key).ok()?;
             published.key()
@@ -111,16 +113,16 @@ impl KeySet {
         self.0.is_empty()
     }
 
-    /// Checks the signature of a token.
+    /// Verifies the signature of a token.
     ///
     /// # Errors
-    /// Why it proves nothing.
+    /// Returns the reason why the signature was not verified.
     pub fn verify(&self, token: &Token<'_>) -> Result<(), Unproven> {
         let (algorithm, id) = (&*token.header.alg, token.header.kid.as_deref());
         let Some(check) = check_of(algorithm) else {
             return Err(Unproven::Wrong(format!(
-                "it is signed by {algorithm:?}, and not by RS256 to 512, PS256 to 512, ES256, \
-                 ES384 or EdDSA"
+                "unsupported signature algorithm {algorithm:?}; expected RS256 to 512, PS256 \
+                 to 512, ES256, ES384 or EdDSA"
             )));
         };
         let is_named = |key: &&Key| id.is_some() && key.id.as_deref() == id;
@@ -130,7 +132,9 @@ impl KeySet {
             return Ok(());
         }
         match self.0.iter().any(|key| is_named(&key)) {
-            true => Err(Unproven::Wrong("its signature is wrong".to_owned())),
+            true => Err(Unproven::Wrong(
+                "the token's signature is invalid".to_owned(),
+            )),
             false => Err(Unproven::UnknownKey),
         }
     }
@@ -190,14 +194,14 @@ fn decode(text: &str) -> Option<Vec<u8>> {
     URL_SAFE_NO_PAD.decode(text).ok()
 }
 
-/// Without the zeros that some issuers begin with, and ring refuses.
+/// Decodes an integer without the leading zeros that some issuers add and ring rejects.
 fn number(text: &str) -> Option<Vec<u8>> {
     let bytes = decode(text)?;
     let first = bytes.iter().position(|byte| *byte != 0)?;
     Some(bytes[first..].to_vec())
 }
 
-/// Uncompressed, as ring takes it.
+/// Builds an uncompressed point, as ring expects.
 fn point(x: &str, y: &str, length: usize) -> Option<Vec<u8>> {
     let mut point = vec![4];
     for coordinate in [x, y] {

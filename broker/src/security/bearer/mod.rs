@@ -1,7 +1,7 @@
-//! Logins by OAuth: whoever brings a token that a known key has signed is whom it names.
+//! OAuth authentication: a token signed with a trusted key authenticates the user that it names.
 //!
-//! A [`token`] is taken apart; its signature is checked with [`keys`], which a [`source`] keeps up
-//! to date; and then its [`claims`] have to be what the settings ask for.
+//! A [`token`] is parsed and its signature is verified with [`keys`], which a [`source`] keeps up
+//! to date. Its [`claims`] are then validated against the settings.
 
 mod claims;
 mod keys;
@@ -16,15 +16,15 @@ use crate::config::{BrokerConfig, ConfigError};
 use source::Source;
 use token::Token;
 
-/// Whom a token names.
+/// The identity that a valid token establishes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Proven {
     pub user: String,
-    /// Milliseconds since 1970; still to come.
+    /// Expiry time in milliseconds since the Unix epoch. Always in the future.
     pub ends_at_ms: i64,
 }
 
-/// Checks the tokens of one listener's clients.
+/// Validates the tokens of one listener's clients.
 #[derive(Debug)]
 pub struct Bearers {
     claims: ClaimSettings,
@@ -32,11 +32,13 @@ pub struct Bearers {
 }
 
 impl Bearers {
-    /// By the settings of a listener; `None` where nothing says whose tokens are good. Has to be
-    /// called within tokio, where it keeps the keys up to date from then on.
+    /// Creates the validator from a listener's settings, or returns `None` if no JWKS is
+    /// configured. Must be called within a tokio runtime, where it spawns the task that refreshes
+    /// the keys.
     ///
     /// # Errors
-    /// When the settings make no sense, or name a file without keys. A server may come up later.
+    /// Fails if the settings are invalid or name a file without keys. An unreachable server is not
+    /// an error, because it may come up later.
     pub fn of(config: &BrokerConfig, listener: &str) -> Result<Option<Bearers>, ConfigError> {
         let Some(settings) = config.bearers_of(listener)? else {
             return Ok(None);
@@ -49,10 +51,12 @@ impl Bearers {
         }))
     }
 
-    /// Whom `token`, a JWT, names. Waits for new keys where it is signed with an unknown one.
+    /// Validates `token`, a JWT, and returns its identity. Waits for a key refresh if the signing
+    /// key is unknown.
     ///
     /// # Errors
-    /// Why it proves nothing, for the log: clients are not told.
+    /// Returns the reason why the token is invalid. It is for the log and is not sent to the
+    /// client.
     pub async fn check(&self, token: &str) -> Result<Proven, String> {
         let token = Token::read(token)?;
         self.source.verify(&token).await?;

@@ -12,35 +12,36 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-/// Keys are some hundred bytes each.
+/// Maximum size of a JWKS. Keys are a few hundred bytes each.
 const BYTES_MAX: usize = 1 << 20;
-/// For an answer of the server.
+/// Timeout for the server's response.
 const TIME_MAX: Duration = Duration::from_secs(10);
-/// Anybody can ask with names of keys that do not exist, and the server has others to serve.
+/// Minimum interval between refreshes for unknown keys. Any client can send made-up key IDs, which
+/// must not overload the server.
 const LOOKS_APART: Duration = Duration::from_secs(5);
 
-/// Where keys come from, and what it said last.
+/// The source of an issuer's keys, and its latest state.
 #[derive(Debug)]
 pub struct Source {
     seen: watch::Receiver<Seen>,
-    /// Somebody has a token with an unknown key.
+    /// Signals that a client presented a token with an unknown key.
     wanted: Arc<Notify>,
-    /// Ends with this.
+    /// The refresh task, which is aborted on drop.
     _reader: JoinSet<()>,
 }
 
 #[derive(Debug, Clone, Default)]
 struct Seen {
-    /// The last ones that could be read; `None` until then.
+    /// The last keys that were read successfully, or `None` before that.
     keys: Option<Arc<KeySet>>,
-    /// Why the last look brought none.
+    /// The error of the last refresh, if it failed.
     failure: Option<String>,
-    /// Looks so far, and those that are over.
+    /// The numbers of refreshes started and finished.
     looks: u64,
     over: u64,
 }
 
-/// Reads keys again and again.
+/// The task that refreshes the keys.
 struct Reader {
     settings: KeySettings,
     looks_apart: Duration,
@@ -49,15 +50,15 @@ struct Reader {
 }
 
 impl Source {
-    /// Begins to read the keys.
+    /// Starts reading the keys.
     ///
     /// # Errors
-    /// When they are in a file that has none.
+    /// Fails if the keys are in a file that has no usable key.
     pub fn open(settings: KeySettings) -> Result<Source, String> {
         Source::with_pause(settings, LOOKS_APART)
     }
 
-    /// With another pause between looks for unknown keys.
+    /// Like [`KeySource::open`], with another minimum interval between refreshes for unknown keys.
     pub fn with_pause(settings: KeySettings, looks_apart: Duration) -> Result<Source, String> {
         let keys = match &settings.place {
             KeyPlace::File(path) => {
@@ -93,14 +94,14 @@ impl Source {
         })
     }
 
-    /// Checks the signature of a token; by newer keys where its own is unknown.
+    /// Verifies the signature of a token, refreshing the keys if its key is unknown.
     ///
     /// # Errors
-    /// Why it proves nothing.
+    /// Returns the reason why the signature was not verified.
     pub async fn verify(&self, token: &Token<'_>) -> Result<(), String> {
         let mut seen = self.seen.clone();
-        // Before there are keys nobody can say whether a token is good. A client that is refused
-        // gives up for good, and one that has waited in vain comes back.
+        // No token can be verified before the keys are loaded. Wait instead of rejecting: a
+        // rejected client gives up for good, whereas one that times out retries.
         let _ = seen.wait_for(|seen| seen.keys.is_some()).await;
         let verify = |keys: Option<Arc<KeySet>>| {
             keys.map_or(Err(Unproven::UnknownKey), |keys| keys.verify(token))
@@ -111,15 +112,20 @@ impl Source {
             Err(Unproven::Wrong(reason)) => return Err(reason),
             Err(Unproven::UnknownKey) => self.wanted.notify_one(),
         }
-        // A look that has begun may have missed the key. When the time is over, so is the client's.
+        // A refresh that has already started may have missed the key, so wait for the next one.
+        // After the timeout, the client is rejected.
         let _ = timeout(TIME_MAX, seen.wait_for(|seen| seen.over > looks)).await;
         let Seen { keys, failure, .. } = seen.borrow().clone();
         verify(keys).map_err(|unproven| match unproven {
             Unproven::Wrong(reason) => reason,
             Unproven::UnknownKey => {
-                let key = token.header.kid.as_deref().unwrap_or("without a name");
-                let failure = failure.map(|reason| format!("; the last look for keys: {reason}"));
-                format!("its key {key:?} is unknown{}", failure.unwrap_or_default())
+                let key = token.header.kid.as_deref().unwrap_or("(no key ID)");
+                let failure =
+                    failure.map(|reason| format!("; the last key refresh failed: {reason}"));
+                format!(
+                    "the token's signing key {key:?} is unknown{}",
+                    failure.unwrap_or_default()
+                )
             }
         })
     }
@@ -163,10 +169,10 @@ impl Reader {
             (Ok(_), Some(_)) => tracing::info!("{setting}: the keys can be read again"),
             (Err(reason), failure) if failure.as_ref() != Some(reason) => {
                 let meanwhile = match before.keys.is_none() || was_empty {
-                    true => "nobody gets in by a token",
-                    false => "the last good keys count",
+                    true => "all tokens are rejected",
+                    false => "the last valid keys stay in use",
                 };
-                tracing::warn!("{setting}: {reason}; until that works, {meanwhile}");
+                tracing::warn!("{setting}: {reason}; until a refresh succeeds, {meanwhile}");
             }
             _ => {}
         }
@@ -197,7 +203,7 @@ async fn read(place: &KeyPlace) -> Result<KeySet, String> {
                 .await
                 .map_err(|error| with_remedy(&error))?;
             let read = answer.document().and_then(|text| KeySet::read(&text));
-            // What follows may be a secret.
+            // The query string may contain a secret.
             let shown = url.split('?').next().unwrap_or_default();
             read.map_err(|reason| format!("{shown}: {reason}"))
         }
@@ -207,7 +213,9 @@ async fn read(place: &KeyPlace) -> Result<KeySet, String> {
 fn with_remedy(error: &FetchError) -> String {
     let reason = error.to_string();
     match reason.contains("UnknownIssuer") {
-        true => format!("{reason}; name who signs its certificate in https.ca.location"),
+        true => format!(
+            "{reason}; set https.ca.location to the CA that issued the server's certificate"
+        ),
         false => reason,
     }
 }

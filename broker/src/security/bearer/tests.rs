@@ -22,14 +22,14 @@ use tokio::task::JoinSet;
 
 const KEYS: &str = "sasl.oauthbearer.jwks.endpoint.url";
 
-/// Keys, and tokens signed with them by others.
+/// Keys, and tokens that other implementations signed with them.
 fn known() -> (KeySet, Value) {
     let known: Value = serde_json::from_str(include_str!("known.json")).expect("JSON");
     let keys = KeySet::read(known["jwks"].to_string().as_bytes());
     (keys.expect("keys"), known["tokens"].clone())
 }
 
-/// An issuer with a key of that name.
+/// An issuer with one key of the given ID.
 struct Issuer(&'static str, Ed25519KeyPair);
 
 impl Issuer {
@@ -77,7 +77,7 @@ fn signatures_of_others_are_good_and_changed_ones_are_not() {
     }
 }
 
-/// Whoever can read the public key could make such tokens.
+/// Anyone who can read the public key could forge such tokens.
 #[test]
 fn neither_no_signature_nor_one_with_a_public_secret_counts() {
     let issuer = Issuer::new("k");
@@ -100,7 +100,11 @@ fn neither_no_signature_nor_one_with_a_public_secret_counts() {
     }
     let header = json!({"alg": "EdDSA", "crit": ["exp"]});
     let refused = Token::read(&signed(&header, &claims, |_| Vec::new())).map(drop);
-    assert!(refused.expect_err("refused").contains("crit"));
+    assert!(
+        refused
+            .expect_err("an unknown critical extension")
+            .contains("crit")
+    );
 }
 
 #[test]
@@ -128,8 +132,8 @@ fn keys_for_other_things_are_left_out() {
     assert_eq!(with(&|key| key["use"] = json!("enc")), unknown);
     assert_eq!(with(&|key| key["n"] = json!("AQAB")), unknown);
     assert_eq!(with(&|key| key["kid"] = json!("other")), unknown);
-    let refused = KeySet::read(b"<html>").expect_err("refused");
-    assert!(refused.contains("no JWKS"), "{refused}");
+    let refused = KeySet::read(b"<html>").expect_err("an invalid JWKS");
+    assert!(refused.contains("not a JWKS"), "{refused}");
     let keys = KeySet::read(br#"{"keys": [{"kty": "oct"}]}"#);
     assert!(keys.expect("a JWKS").is_empty());
 }
@@ -201,7 +205,7 @@ proptest! {
 
 #[tokio::test]
 async fn a_listener_takes_tokens_by_the_keys_in_a_file() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let path = folder.path().join("keys.json");
     let mut config = BrokerConfig::default();
     let listener = "PLAINTEXT";
@@ -209,7 +213,7 @@ async fn a_listener_takes_tokens_by_the_keys_in_a_file() {
     let url = format!("file://{}", path.display());
     config.put(KEYS, &url, From::Set).expect("a setting");
     let refused = Bearers::of(&config, listener)
-        .expect_err("refused")
+        .expect_err("a missing key file")
         .to_string();
     assert!(
         refused.contains(KEYS) && refused.contains("No such file"),
@@ -221,18 +225,24 @@ async fn a_listener_takes_tokens_by_the_keys_in_a_file() {
     let bearers = Bearers::of(&config, listener)
         .expect("valid")
         .expect("some");
-    let proven = bearers.check(&issuer.token("ann")).await.expect("good");
+    let proven = bearers
+        .check(&issuer.token("ann"))
+        .await
+        .expect("a valid token");
     assert_eq!(
         (&*proven.user, proven.ends_at_ms),
         ("ann", 4_102_444_800_000)
     );
-    let refused = bearers.check(&issuer.token("")).await.expect_err("refused");
+    let refused = bearers
+        .check(&issuer.token(""))
+        .await
+        .expect_err("an empty subject");
     assert!(refused.contains("no user"), "{refused}");
     let refused = bearers.check(&Issuer::new("k").token("ann")).await;
-    assert!(refused.expect_err("refused").contains("signature"));
+    assert!(refused.expect_err("a wrong key").contains("signature"));
 }
 
-/// A server whose answers can be changed, its address, and how often it was asked.
+/// A JWKS server with a replaceable response body, its URL and its request count.
 struct Server {
     says: watch::Sender<String>,
     url: String,
@@ -291,36 +301,42 @@ async fn new_keys_count_at_once_and_the_last_good_ones_stay() {
     let server = Server::start().await;
     server.says.send_replace(first.jwks());
     let source = server.source(3_600_000);
-    verify(&source, &first.token("ann")).await.expect("good");
+    verify(&source, &first.token("ann"))
+        .await
+        .expect("a valid token");
     let asked = server.asked.load(Ordering::Relaxed);
     for _ in 0..5 {
-        verify(&source, &first.token("ann")).await.expect("good");
+        verify(&source, &first.token("ann"))
+            .await
+            .expect("a valid token");
     }
     assert_eq!(
         server.asked.load(Ordering::Relaxed),
         asked,
-        "known keys need no look"
+        "known keys need no refresh"
     );
 
     let refused = verify(&source, &second.token("ann"))
         .await
-        .expect_err("refused");
+        .expect_err("an unknown key");
     assert!(refused.contains("\"2\" is unknown"), "{refused}");
     server.says.send_replace(second.jwks());
-    verify(&source, &second.token("ann")).await.expect("good");
+    verify(&source, &second.token("ann"))
+        .await
+        .expect("a valid token");
 
     for useless in ["<html>".to_owned(), "x".repeat((1 << 20) + 1)] {
         server.says.send_replace(useless);
         let refused = verify(&source, &first.token("ann"))
             .await
-            .expect_err("refused");
+            .expect_err("an unknown key");
         assert!(
-            refused.contains("the last look for keys: http"),
+            refused.contains("the last key refresh failed: http"),
             "{refused}"
         );
         verify(&source, &second.token("ann"))
             .await
-            .expect("still good");
+            .expect("the last valid keys stay in use");
     }
 }
 
@@ -333,12 +349,12 @@ async fn nobody_is_refused_before_there_are_keys() {
     let token = issuer.token("ann");
     let mut checked = std::pin::pin!(verify(&source, &token));
     let soon = tokio::time::timeout(Duration::from_millis(50), &mut checked);
-    soon.await.expect_err("it waits");
+    soon.await.expect_err("verification waits for keys");
     server.says.send_replace(issuer.jwks());
-    checked.await.expect("good");
+    checked.await.expect("a valid token");
     verify(&source, &other.token("ann"))
         .await
-        .expect_err("refused");
+        .expect_err("an unknown key");
 }
 
 #[tokio::test]
@@ -347,9 +363,11 @@ async fn keys_are_read_again_and_again() {
     let server = Server::start().await;
     server.says.send_replace(first.jwks());
     let source = server.source(1);
-    verify(&source, &first.token("ann")).await.expect("good");
+    verify(&source, &first.token("ann"))
+        .await
+        .expect("a valid token");
     server.says.send_replace(second.jwks());
-    // A key that was taken back is good until the next look.
+    // A revoked key stays valid until the next refresh.
     while verify(&source, &first.token("ann")).await.is_ok() {
         tokio::task::yield_now().await;
     }
@@ -362,7 +380,9 @@ async fn a_provider_can_withdraw_its_last_key() {
     let source = server.source(3_600_000);
     for withdrawn in [r#"{"keys":[]}"#, r#"{"keys":[{"kty":"oct"}]}"#] {
         server.says.send_replace(issuer.jwks());
-        verify(&source, &issuer.token("ann")).await.expect("good");
+        verify(&source, &issuer.token("ann"))
+            .await
+            .expect("a valid token");
         server.says.send_replace(withdrawn.to_owned());
         // An unknown key makes the source fetch the keys again.
         let rejected = verify(&source, &unknown.token("ann")).await;

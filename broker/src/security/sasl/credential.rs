@@ -1,4 +1,4 @@
-//! What is kept of a password, and what is checked against it (RFC 5802).
+//! Derives and verifies SCRAM credentials (RFC 5802).
 
 use crate::metadata::access::users::{Credential, ScramHash};
 use ring::{digest, hmac, pbkdf2};
@@ -6,11 +6,11 @@ use std::num::NonZeroU32;
 use subtle::ConstantTimeEq as _;
 use uuid::Uuid;
 
-/// Fewer would make it cheap to try passwords on a stolen credential (RFC 7677); more only make
-/// logins slow, which Kafka forbids as well.
+/// The allowed iteration counts. Fewer would make it cheap to guess passwords from a stolen
+/// credential (RFC 7677). More would only slow down authentication, and Kafka forbids them too.
 pub const ITERATIONS: std::ops::RangeInclusive<u32> = 4096..=16384;
-/// For credentials that the broker creates. Clients see the iterations and the salt before they
-/// authenticate, so both are the same kind as those of `tidelog user add`.
+/// Iterations of credentials that the broker creates. Clients see the iterations and the salt
+/// before they authenticate, so both match those of `tidelog user add`.
 pub const OWN_ITERATIONS: u32 = 4096;
 
 struct Algorithms {
@@ -26,7 +26,7 @@ fn algorithms(hash: ScramHash) -> Algorithms {
             hmac: hmac::HMAC_SHA512,
             pbkdf2: pbkdf2::PBKDF2_HMAC_SHA512,
         },
-        // Nobody has a credential of an unknown one.
+        // No credential has an unknown hash.
         ScramHash::Sha256 | ScramHash::Unknown => Algorithms {
             digest: &digest::SHA256,
             hmac: hmac::HMAC_SHA256,
@@ -35,24 +35,24 @@ fn algorithms(hash: ScramHash) -> Algorithms {
     }
 }
 
-/// Bytes of a hash, and so of a salted password.
+/// The size of a hash, and therefore of a salted password.
 pub fn hash_bytes(hash: ScramHash) -> usize {
     algorithms(hash).digest.output_len()
 }
 
-/// `text` signed with `key`.
+/// The HMAC of `text` with `key`.
 pub fn sign(hash: ScramHash, key: &[u8], text: &[u8]) -> Vec<u8> {
     let key = hmac::Key::new(algorithms(hash).hmac, key);
     hmac::sign(&key, text).as_ref().to_vec()
 }
 
-/// The stored key of whoever has this client key.
+/// Derives the stored key from a client key.
 pub fn stored_key(hash: ScramHash, client_key: &[u8]) -> Vec<u8> {
     let digest = digest::digest(algorithms(hash).digest, client_key);
     digest.as_ref().to_vec()
 }
 
-/// The credential of a password that was salted already.
+/// Creates a credential from a salted password.
 pub fn of_salted(salted: &[u8], salt: Vec<u8>, iterations: u32, hash: ScramHash) -> Credential {
     Credential {
         salt,
@@ -62,21 +62,21 @@ pub fn of_salted(salted: &[u8], salt: Vec<u8>, iterations: u32, hash: ScramHash)
     }
 }
 
-/// A new credential. Takes milliseconds of work.
+/// Creates a credential with a new salt. Takes milliseconds of CPU time.
 pub fn of_password(password: &str, hash: ScramHash) -> Credential {
     let salt = Uuid::new_v4().into_bytes().to_vec();
     let salted = salted(password.as_bytes(), &salt, OWN_ITERATIONS, hash);
     of_salted(&salted, salt, OWN_ITERATIONS, hash)
 }
 
-/// Whether `password` is that of the credential. Takes milliseconds of work.
+/// Whether `password` matches the credential. Takes milliseconds of CPU time.
 pub fn is_of(credential: &Credential, password: &[u8], hash: ScramHash) -> bool {
     let salted = salted(password, &credential.salt, credential.iterations, hash);
     let client_key = sign(hash, &salted, b"Client Key");
     is_same(&stored_key(hash, &client_key), &credential.stored_key)
 }
 
-/// What a credential is made of. Takes milliseconds of work.
+/// Derives the salted password. Takes milliseconds of CPU time.
 pub fn salted(password: &[u8], salt: &[u8], iterations: u32, hash: ScramHash) -> Vec<u8> {
     let mut salted = vec![0; hash_bytes(hash)];
     let iterations = NonZeroU32::new(iterations).unwrap_or(NonZeroU32::MIN);
@@ -85,7 +85,7 @@ pub fn salted(password: &[u8], salt: &[u8], iterations: u32, hash: ScramHash) ->
     salted
 }
 
-/// Compares in a time that does not tell where the first difference is.
+/// Compares in constant time.
 pub fn is_same(one: &[u8], other: &[u8]) -> bool {
     one.ct_eq(other).into()
 }

@@ -1,12 +1,11 @@
-//! Logins: how a client proves who it is, by the mechanisms of SASL, whatever protocol carries its
-//! messages.
+//! SASL authentication, independent of the protocol that carries its messages.
 //!
-//! An [`Exchange`] takes them one after the other and says what to answer, until it knows whose the
-//! connection is or that nobody is let in. What it goes by is [`Knowledge`]: the users of the
-//! metadata, delegation tokens, and whoever signs bearer tokens.
+//! An [`Exchange`] processes the client's messages in order and produces the responses, until the
+//! client is authenticated or rejected. It consults the [`Knowledge`]: the users in the metadata,
+//! delegation tokens and the issuers of bearer tokens.
 //!
-//! Whether a user exists is nobody's business who cannot log in: unknown users look like known ones
-//! with another password, in what is answered and in the time it takes (`decoy`).
+//! An unauthenticated client must not learn whether a user exists. An unknown user gets the same
+//! responses and timing as a known user with a wrong password (`decoy`).
 
 pub mod credential;
 mod decoy;
@@ -24,16 +23,16 @@ pub use passwords::Passwords;
 use crate::metadata::access::users::ScramHash;
 use std::fmt;
 
-/// How somebody logs in.
+/// A SASL mechanism.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mechanism {
-    /// Name and password as they are.
+    /// User name and password in clear text.
     Plain,
-    /// RFC 5802 with SHA-256: a proof that one knows the password.
+    /// RFC 5802 with SHA-256: a proof of knowing the password.
     ScramSha256,
-    /// The same with SHA-512.
+    /// RFC 5802 with SHA-512.
     ScramSha512,
-    /// RFC 7628: a token that somebody trusted has signed.
+    /// RFC 7628: a token signed by a trusted issuer.
     OAuthBearer,
 }
 
@@ -45,7 +44,7 @@ impl Mechanism {
         Mechanism::OAuthBearer,
     ];
 
-    /// By its registered name.
+    /// Looks up a mechanism by its registered name.
     pub fn find(name: &str) -> Option<Mechanism> {
         Mechanism::ALL.into_iter().find(|m| m.name() == name)
     }
@@ -59,12 +58,12 @@ impl Mechanism {
         }
     }
 
-    /// Whether it is the passwords of our own users that it checks.
+    /// Whether the mechanism verifies the passwords of this cluster's users.
     pub fn is_by_password(self) -> bool {
         self != Mechanism::OAuthBearer
     }
 
-    /// Of the mechanisms that have one.
+    /// The hash of a SCRAM mechanism.
     fn hash(self) -> Option<ScramHash> {
         match self {
             Mechanism::ScramSha256 => Some(ScramHash::Sha256),
