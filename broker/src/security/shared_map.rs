@@ -1,14 +1,14 @@
-//! A map that is copied often and changed little.
+//! A copy-on-write map that is cloned often and modified rarely.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
 use std::sync::Arc;
 
-/// Copies share all of so many parts but those that have changed since. A power of two.
+/// Number of shards, a power of two. Clones share every shard that has not been modified.
 const PARTS: usize = 256;
 
-/// By hashes, which whoever uses it makes, and looks whether two things have the same. A value that
-/// is as by default is not there.
+/// Keyed by hashes. The caller computes them and handles collisions. An entry whose value equals
+/// the default is removed.
 #[derive(Debug, Clone)]
 pub struct SharedMap<V>(Vec<Arc<Part<V>>>);
 
@@ -20,7 +20,7 @@ impl<V> Default for SharedMap<V> {
     }
 }
 
-/// The bits that [`HashMap`] itself looks at least.
+/// Uses the bits that matter least to [`HashMap`] itself.
 fn part(hash: u64) -> usize {
     (hash >> 40) as usize % PARTS
 }
@@ -42,7 +42,7 @@ impl<V: Clone + Default + PartialEq> SharedMap<V> {
     }
 }
 
-/// Takes a hash for what it is.
+/// An identity hasher for keys that are hashes already.
 #[derive(Debug, Default)]
 struct Hashed(u64);
 

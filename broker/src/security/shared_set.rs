@@ -1,10 +1,10 @@
-//! A sorted set that is copied often and changed little.
+//! A copy-on-write sorted set that is cloned often and modified rarely.
 
 use crate::sorted::Sorted;
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-/// Copies share what has not changed since.
+/// Clones share the parts that have not been modified.
 #[derive(Debug, Clone)]
 pub struct SharedSet<T>(Sorted<Arc<T>, ()>);
 
@@ -19,12 +19,12 @@ impl<T: Ord> SharedSet<T> {
         self.0.get_key_value(item).map(|(item, ())| item)
     }
 
-    /// Whether it was not there.
+    /// Returns whether the item is new.
     pub fn insert(&mut self, item: Arc<T>) -> bool {
         self.0.insert(item, ()).is_none()
     }
 
-    /// Whether it was there.
+    /// Returns whether the item was present.
     pub fn remove(&mut self, item: &T) -> bool {
         self.0.remove(item).is_some()
     }
@@ -41,7 +41,7 @@ impl<T: Ord> SharedSet<T> {
         self.0.is_empty()
     }
 
-    /// What is here only, and what is in the other one only.
+    /// Returns the items that are only in this set, and the items that are only in `other`.
     pub fn differences<'a>(
         &'a self,
         other: &'a SharedSet<T>,

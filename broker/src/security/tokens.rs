@@ -1,5 +1,5 @@
-//! Logins by delegation token: SCRAM, with the token's id for the user and a password that follows
-//! from the id and the secret that all brokers share.
+//! Authentication with delegation tokens: SCRAM, with the token id as the user name and a password
+//! derived from the id and the secret that all brokers share.
 
 use crate::clock::now_ms;
 use crate::metadata::MetadataImage;
@@ -10,28 +10,28 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use ring::hmac;
 
-/// What Kafka asks for at least. A password of 512 random bits needs no more.
+/// Kafka's minimum, which is enough for a password of 512 random bits.
 const ITERATIONS: u32 = 4096;
 const SALT_BYTES: usize = 32;
 
-/// What somebody has to prove to be let in by a token, and whom it lets in.
+/// The SCRAM credential of a delegation token and the user it authenticates.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TokenLogin {
     pub credential: Credential,
     /// The user's name.
     pub owner: String,
-    /// Milliseconds since 1970.
+    /// Milliseconds since the Unix epoch.
     pub ends_at_ms: i64,
 }
 
-/// The login by the token `id`; `None` where there is none, or its time is over. Takes about a
+/// The credential of token `id`, or `None` if the token is unknown or has expired. Takes about a
 /// millisecond.
 pub fn find(secret: &str, image: &MetadataImage, id: &str, hash: ScramHash) -> Option<TokenLogin> {
     let token = image.access.tokens.get(id)?;
     if secret.is_empty() || token.expires_at <= now_ms() {
         return None;
     }
-    // The same for each attempt, so that it tells nobody whether the token was asked for before.
+    // The salt is deterministic, so it does not reveal whether the token has been used before.
     let mut salt = hmac_of(secret, &format!("salt {id}"));
     salt.truncate(SALT_BYTES);
     let password = BASE64.encode(hmac_of(secret, id));
@@ -43,13 +43,13 @@ pub fn find(secret: &str, image: &MetadataImage, id: &str, hash: ScramHash) -> O
     })
 }
 
-/// What the holder of a token has to know.
+/// The token's HMAC, which is its password.
 pub fn hmac_of(secret: &str, id: &str) -> Vec<u8> {
     let key = hmac::Key::new(hmac::HMAC_SHA512, secret.as_bytes());
     hmac::sign(&key, id.as_bytes()).as_ref().to_vec()
 }
 
-/// The token that has that HMAC.
+/// Finds the token with the given HMAC.
 pub fn of_hmac(secret: &str, image: &MetadataImage, code: &[u8]) -> Option<TokenRecord> {
     let key = hmac::Key::new(hmac::HMAC_SHA512, secret.as_bytes());
     let mut tokens = image.access.tokens.values();
@@ -89,7 +89,11 @@ mod tests {
             assert_eq!(find("secret", &image, "new", hash).as_ref(), Some(&login));
             assert_eq!(find("secret", &image, "old", hash), None);
             assert_eq!(find("secret", &image, "none", hash), None);
-            assert_eq!(find("", &image, "new", hash), None, "tokens are off");
+            assert_eq!(
+                find("", &image, "new", hash),
+                None,
+                "delegation tokens are disabled"
+            );
         }
 
         let found = |secret, code: &[u8]| of_hmac(secret, &image, code).map(|token| token.id);

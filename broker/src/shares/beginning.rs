@@ -1,5 +1,4 @@
-//! Where a share group begins in a partition that it has not read yet
-//! (`share.auto.offset.reset`).
+//! Where a share group starts in a partition that it has not read yet (`share.auto.offset.reset`).
 
 use crate::clock::now_ms;
 use std::str::FromStr;
@@ -10,17 +9,17 @@ use tidelog_storage::log::PartitionLog;
 pub enum Beginning {
     Earliest,
     Latest,
-    /// With the first record that is not older, in milliseconds.
+    /// At the first record that is at most this many milliseconds old.
     Within(i64),
 }
 
 impl Beginning {
-    /// The offset that this is now. May read from the disk.
+    /// Resolves the strategy to an offset. May read from disk.
     ///
     /// # Errors
-    /// When the log cannot be read.
+    /// Fails if the log cannot be read.
     pub fn in_log(self, log: &PartitionLog) -> Result<i64, StorageError> {
-        // First: what comes meanwhile is new.
+        // Read the end offset first, so that records appended during the lookup are delivered.
         let end = log.log_end_offset();
         match self {
             Beginning::Earliest => Ok(log.log_start_offset()),
@@ -42,13 +41,16 @@ impl FromStr for Beginning {
             "earliest" => Ok(Beginning::Earliest),
             "latest" => Ok(Beginning::Latest),
             _ => age.map(Beginning::Within).ok_or_else(|| {
-                format!("'{text}' is none of earliest, latest, and by_duration:P1DT2H3M4.5S")
+                format!(
+                    "invalid value '{text}': expected earliest, latest or a duration such as \
+                     by_duration:P1DT2H3M4.5S"
+                )
             }),
         }
     }
 }
 
-/// Milliseconds of a duration of ISO 8601 in days, hours, minutes and seconds.
+/// Parses an ISO 8601 duration in days, hours, minutes and seconds into milliseconds.
 fn duration_ms(text: &str) -> Option<i64> {
     let text = text.to_ascii_uppercase();
     let (days, time) = match text.strip_prefix('P')?.split_once('T') {

@@ -1,17 +1,19 @@
-//! Queues: what share groups (KIP-932) do with the records of partitions that this broker leads.
+//! Share groups (KIP-932) for the partitions that this broker leads.
 //!
-//! A group's progress in a partition is part of the partition's log and replicated with it
+//! A group's progress in a partition is part of the partition's log and is replicated with it
 //! ([`tidelog_storage::log::ShareProgress`]), so it moves, recovers and upgrades with the records.
-//! The leader has a [`Queue`] for each group that uses a partition: it decides in memory, proposes
-//! what changes, and answers when that is committed. When a change is refused, or leadership moves,
-//! the queue is thrown away and made anew from the replicated progress. So nothing is ever undone.
+//! The leader has a [`Queue`] for each group that uses a partition. It applies a change in memory,
+//! proposes it, and responds once it is committed. If a change is rejected or leadership moves, the
+//! share partition is discarded and rebuilt from the replicated progress, so nothing is ever rolled
+//! back.
 //!
-//! That a record was handed out is committed before the member gets it: the next leader knows how
-//! often it was tried, and whose it is.
+//! An acquisition is committed before the member receives the record, so the next leader knows the
+//! record's delivery count and owner.
 //!
-//! [`sessions`] knows which member reads what, and hands out from its queues. `opening` keeps the
-//! queues that are in memory, `beginning` says where a group's first one begins, `delay` how long it
-//! waits for new records, and `isolation` separates records that may crash a consumer. What is given up becomes one of the [`dead_letters`].
+//! [`sessions`] tracks which member reads which partitions and acquires records from them. `cache`
+//! holds the share partitions that are in memory, `offset_reset` determines where a new one starts,
+//! `delay` how long new records are withheld, and `isolation` separates records that may crash a
+//! consumer. Rejected and exhausted records become [`dead_letters`].
 
 mod beginning;
 pub mod dead_letters;
@@ -49,27 +51,28 @@ use std::sync::Arc;
 use tidelog_replication::{GroupId, Partition, ProposeError};
 use tidelog_storage::log::{ShareChange, ShareProgress, ShareVersion};
 
-/// Why a queue does not do what it is asked for.
+/// Why a share partition operation failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ShareError {
     #[error(transparent)]
     Partition(#[from] PartitionError),
-    /// Leadership has moved, or a change was lost: nothing or all of it may be done.
+    /// Leadership moved or a change was lost. The operation was applied either completely or not at
+    /// all.
     #[error("the partition's leader has changed")]
     Lost,
     #[error("{0}")]
     InvalidState(String),
     #[error("{0}")]
     InvalidRequest(String),
-    #[error("the log cannot be read")]
+    #[error("cannot read the log")]
     Storage,
 }
 
-/// How often a change is tried that nothing else is decided from. What was under way from a queue
-/// before may come first, and is out of the way then.
+/// Maximum attempts for a change that no other change depends on. An in-flight change of an earlier
+/// share partition may be applied first, after which a retry succeeds.
 const TRIES: usize = 4;
 
-/// The queues of the partitions that this broker leads.
+/// The share partitions of the partitions that this broker leads.
 pub struct Shares {
     cluster: Arc<Cluster>,
     /// Knows which topics a share group uses.
@@ -91,11 +94,12 @@ impl Shares {
         })
     }
 
-    /// The queue of `group` in a partition that this broker leads. The group begins there when it
-    /// has not yet.
+    /// Returns the share partition of `group` in a partition that this broker leads, initializing
+    /// it on first use.
     ///
     /// # Errors
-    /// When this broker does not lead the partition, or the group cannot begin there now.
+    /// Fails if this broker does not lead the partition, or if the group cannot be initialized
+    /// there now.
     pub async fn open(
         self: &Arc<Self>,
         topic: &Topic,
@@ -106,7 +110,7 @@ impl Shares {
         if let Some(queue) = self.deciding(&found, group) {
             return Ok(queue);
         }
-        // Before the slot, which goes first.
+        // Declared before the slot, so that the slot is dropped first.
         let _tidying = self.tidying(&found, group);
         let slot = self.slot(&found, group);
         let _opening = slot.opening().await;
@@ -126,10 +130,11 @@ impl Shares {
         Ok(queue)
     }
 
-    /// As [`Shares::open`], for who only wants to look: `None` where the group has not begun.
+    /// Like [`Shares::open`], but read-only. Returns `None` if the group is not initialized in the
+    /// partition.
     ///
     /// # Errors
-    /// When this broker does not lead the partition.
+    /// Fails if this broker does not lead the partition.
     pub fn find(
         self: &Arc<Self>,
         topic: &Topic,
@@ -145,7 +150,7 @@ impl Shares {
         Ok(progress.map(|progress| Queue::view(place, progress)))
     }
 
-    /// The queue of a group that has begun, taken over where nobody has yet.
+    /// Returns the share partition of an initialized group, taking it over if necessary.
     async fn known(self: &Arc<Self>, source: &Source) -> Result<Option<Arc<Queue>>, ShareError> {
         let image = self.cluster.metadata.load_full();
         let topic = image.topic_by_id(source.topic);
@@ -158,10 +163,10 @@ impl Shares {
         opened.await.map(Some)
     }
 
-    /// Begins `group` at `start`, whether it has begun or not.
+    /// Resets `group` to offset `start`, whether or not it is initialized.
     ///
     /// # Errors
-    /// When this broker does not lead the partition, or loses that.
+    /// Fails if this broker does not lead the partition or loses leadership.
     pub async fn begin_at(
         &self,
         topic: &Topic,
@@ -180,10 +185,10 @@ impl Shares {
         begun.map(|_| ())
     }
 
-    /// Forgets what `group` has done there.
+    /// Deletes the progress of `group` in the partition.
     ///
     /// # Errors
-    /// When this broker does not lead the partition, or loses that.
+    /// Fails if this broker does not lead the partition or loses leadership.
     pub async fn forget(
         &self,
         topic: &Topic,
@@ -211,7 +216,7 @@ impl Shares {
         Err(ShareError::Lost)
     }
 
-    /// How the queues are of all groups in the partitions that this broker leads.
+    /// The status of every share partition that this broker leads.
     pub fn statuses(self: &Arc<Self>) -> Vec<(Source, QueueStatus)> {
         let image = self.cluster.metadata.load_full();
         let mut all = Vec::new();
@@ -244,7 +249,7 @@ impl Shares {
         }
     }
 
-    /// Where a group begins that comes to a partition for the first time.
+    /// The start offset for a group that reads a partition for the first time.
     async fn beginning(
         &self,
         topic: &Topic,
@@ -260,10 +265,10 @@ impl Shares {
         }
         let is_on = image.feature_level(SHARE_VERSION) > 0;
         if !is_on || image.metadata_version() < FIRST_WITH_SHARES {
-            let message = "the cluster's share.version is 0: there are no share groups";
+            let message = "share groups are disabled because the cluster's share.version is 0";
             return Err(ShareError::InvalidRequest(message.to_owned()));
         }
-        // Without it nobody knows of any group.
+        // Groups cannot be looked up without the offsets topic.
         let groups = ensure(&self.cluster, CONSUMER_OFFSETS).await;
         groups.map_err(|_| ShareError::Lost)?;
         // All records of a partition that is newer than the subscription are for the group, even
@@ -288,7 +293,8 @@ impl Shares {
     }
 }
 
-/// Has this broker decide from here on; `None` where the group has not begun.
+/// Makes this broker the owner of the group's progress. Returns `None` if the group is not
+/// initialized.
 async fn take_over(
     partition: &Partition,
     group: &str,
@@ -309,7 +315,7 @@ async fn take_over(
     Err(ShareError::Lost)
 }
 
-/// Begins at `start`, whatever there was.
+/// Initializes the group at `start`, replacing any existing progress.
 async fn begin(
     partition: &Partition,
     group: &str,
@@ -329,7 +335,7 @@ async fn begin(
     Err(ShareError::Lost)
 }
 
-/// Whether a change was made; `None` when it was decided from another version.
+/// Whether a change was applied. `None` means that it was based on an outdated version.
 fn changed(outcome: Result<u64, ProposeError>) -> Result<Option<u64>, ShareError> {
     match outcome {
         Ok(since) => Ok(Some(since)),

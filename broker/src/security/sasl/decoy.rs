@@ -13,7 +13,7 @@ use uuid::{Builder, Uuid, Variant, Version};
 const UUID_BYTES: usize = 16;
 const BASE36: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
 
-/// What can be told about a salt by looking at it.
+/// The recognizable format of a salt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Salt {
     /// Random UUIDs of this many bytes in total, as Tidelog generates them.

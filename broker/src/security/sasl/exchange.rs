@@ -1,4 +1,4 @@
-//! What a client and a broker say to each other until one knows who the other is.
+//! The SASL exchange that authenticates a client.
 
 use super::scram::{Challenge, First};
 use super::{Mechanism, Passwords, oauth, plain};
@@ -11,36 +11,37 @@ use std::sync::Arc;
 use tokio::task::spawn_blocking;
 use uuid::Uuid;
 
-/// What logins are checked against.
+/// The state that credentials are verified against.
 pub struct Knowledge<'a> {
     pub image: &'a Arc<MetadataImage>,
     pub passwords: &'a Passwords,
     /// `delegation.token.secret.key`
     pub token_secret: &'a str,
-    /// `None`: nobody's tokens are good.
+    /// The OAuth token validator. If `None`, all bearer tokens are rejected.
     pub bearers: Option<&'a Bearers>,
 }
 
-/// One login, from the choice of the mechanism on.
+/// One authentication attempt, starting after the mechanism has been chosen.
 #[derive(Debug)]
 pub struct Exchange {
     mechanism: Mechanism,
     stage: Stage,
-    /// What the client's first message was judged by.
+    /// The credentials that were current when the client's first message was processed.
     access: Option<Access>,
 }
 
 #[derive(Debug)]
 enum Stage {
     First,
-    /// Waits for the proof. The user, whose it is and until when, unless there is no such user.
+    /// Waiting for the client's proof. Holds the requested user name and, if the user exists, the
+    /// credential's owner.
     Scram(Challenge, String, Option<Owner>),
-    /// The client has been told that its token is no good, and may say one thing more.
+    /// The broker has reported an invalid token and waits for the client's final message.
     Noted(Refusal),
     Over,
 }
 
-/// Who logs in by the credential that was found.
+/// The user that a credential authenticates.
 #[derive(Debug)]
 struct Owner {
     user: String,
@@ -48,35 +49,35 @@ struct Owner {
     by_token: bool,
 }
 
-/// What comes after a message of the client.
+/// The result of processing a client message.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Step {
-    /// The client has to hear this, and goes on.
+    /// A challenge to send to the client. The exchange continues.
     Answer(Vec<u8>),
     LoggedIn(Proof),
     Refused(Refusal),
 }
 
-/// Who has logged in.
+/// A successful authentication.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Proof {
     pub user: String,
-    /// Until when that holds, in milliseconds since 1970; `None`: for good.
+    /// When the session expires, in milliseconds since the Unix epoch. `None` if it never does.
     pub ends_at_ms: Option<i64>,
-    /// By a delegation token.
+    /// Whether the client authenticated with a delegation token.
     pub by_token: bool,
-    /// What the client still has to hear.
+    /// The final message to send to the client.
     pub answer: Vec<u8>,
 }
 
-/// Nobody has logged in.
+/// A failed authentication.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Refusal {
-    /// Who it wanted to be, as far as that was said.
+    /// The user name that the client claimed, if any.
     pub user: String,
-    /// For the log: a client that heard it could find out who there is.
+    /// For the log only: it would reveal to the client which users exist.
     pub reason: String,
-    /// What the mechanism has the client hear, if it says anything.
+    /// The error message that the mechanism sends to the client, if any.
     pub told: Option<&'static str>,
 }
 
@@ -89,7 +90,8 @@ impl Exchange {
         }
     }
 
-    /// Whether `user`, or the token of that id, has become another one since the first message.
+    /// Whether the credentials of `user`, or the delegation token with that id, have changed since
+    /// the first message.
     pub fn is_outdated(&self, user: &str, now: &MetadataImage) -> bool {
         self.access.as_ref().is_some_and(|before| {
             let now = &now.access;
@@ -102,7 +104,7 @@ impl Exchange {
         self.mechanism
     }
 
-    /// Why nobody is let in, where the client has been told so and has not answered to that yet.
+    /// The failure that has been reported to the client but not yet acknowledged by it, if any.
     pub fn into_refusal(self) -> Option<Refusal> {
         match self.stage {
             Stage::Noted(refusal) => Some(refusal),
@@ -110,7 +112,7 @@ impl Exchange {
         }
     }
 
-    /// Takes the client's next message.
+    /// Processes the client's next message.
     pub async fn next(&mut self, knowledge: &Knowledge<'_>, message: &[u8]) -> Step {
         let access = &knowledge.image.access;
         self.access.get_or_insert_with(|| access.clone());
@@ -127,11 +129,11 @@ impl Exchange {
                     by_token: owner.by_token,
                     answer: answer.into_bytes(),
                 }),
-                (_, None) => refused(&user, "there is no such user with this mechanism"),
+                (_, None) => refused(&user, "unknown user, or no credential for this mechanism"),
                 (Err(reason), _) => refused(&user, reason),
             },
             Stage::Noted(refusal) => Step::Refused(refusal),
-            Stage::Over => refused("", "the client goes on after the end"),
+            Stage::Over => refused("", "unexpected message after the end of the SASL exchange"),
         }
     }
 
@@ -174,7 +176,7 @@ impl Exchange {
         };
         let checked = match knowledge.bearers {
             Some(bearers) => bearers.check(first.token).await,
-            None => Err("no tokens are accepted".to_owned()),
+            None => Err("OAuth token validation is not configured".to_owned()),
         };
         let refusal = match checked {
             Ok(Proven { user, ends_at_ms }) if first.user.is_empty() || first.user == user => {
@@ -186,7 +188,7 @@ impl Exchange {
                 });
             }
             Ok(Proven { user, .. }) => Refusal {
-                reason: format!("its token is {user}'s"),
+                reason: format!("the token was issued to a different user ({user})"),
                 user: first.user,
                 told: Some(oauth::INVALID),
             },
@@ -217,7 +219,7 @@ async fn by_plain(knowledge: &Knowledge<'_>, message: &[u8]) -> Step {
     if !knowledge.passwords.is_right(users, user, password).await {
         let reason = match users.contains_key(user) {
             true => "wrong password",
-            false => "there is no such user",
+            false => "unknown user",
         };
         return refused(user, reason.to_owned());
     }

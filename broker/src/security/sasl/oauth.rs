@@ -1,23 +1,23 @@
 //! The messages of OAUTHBEARER (RFC 7628).
 
-/// What a client hears whose token is refused. It says a byte to that, and only then the login has
-/// failed.
+/// The error challenge for a rejected token. Authentication fails only after the client has
+/// acknowledged it with one byte.
 pub const INVALID: &str = "{\"status\":\"invalid_token\"}";
 
-/// What a client says first.
+/// The client's initial response.
 pub struct First<'a> {
-    /// The user that it wants to be; empty: whom the token names.
+    /// The authorization id. If empty, the token's subject is used.
     pub user: String,
     pub token: &'a str,
 }
 
-/// Reads `n,[a=NAME],^Aauth=Bearer TOKEN^A[KEY=VALUE^A…]^A`.
+/// Parses `n,[a=NAME],^Aauth=Bearer TOKEN^A[KEY=VALUE^A…]^A`.
 ///
 /// # Errors
-/// What is wrong with it.
+/// Describes why the message is malformed.
 pub fn read(message: &[u8]) -> Result<First<'_>, String> {
-    let text = std::str::from_utf8(message).map_err(|_| "the message is no text")?;
-    let wrong = || "the message is not that of the mechanism".to_owned();
+    let text = std::str::from_utf8(message).map_err(|_| "the message is not valid UTF-8")?;
+    let wrong = || "malformed OAUTHBEARER message".to_owned();
     let (header, rest) = text.split_once('\u{1}').ok_or_else(wrong)?;
     let header = header.strip_prefix("n,").and_then(|h| h.strip_suffix(','));
     let header = header.ok_or_else(wrong)?;
@@ -28,10 +28,10 @@ pub fn read(message: &[u8]) -> Result<First<'_>, String> {
     let pairs = rest.strip_suffix("\u{1}\u{1}").ok_or_else(wrong)?;
     let mut pairs = pairs.split('\u{1}').map(|pair| pair.split_once('='));
     let found = pairs.find_map(|pair| pair.filter(|(key, _)| *key == "auth"));
-    let (_, auth) = found.ok_or("there is no token in the message")?;
+    let (_, auth) = found.ok_or("the message contains no token")?;
     let (scheme, token) = auth.split_once(' ').ok_or_else(wrong)?;
     if !scheme.eq_ignore_ascii_case("bearer") {
-        return Err("the token is not a bearer's".to_owned());
+        return Err("the authorization scheme is not Bearer".to_owned());
     }
     let token = token.trim_start_matches(' ');
     Ok(First { user, token })

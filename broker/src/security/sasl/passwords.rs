@@ -1,4 +1,4 @@
-//! Checks passwords that clients send as they are.
+//! Verifies plaintext passwords.
 
 use super::credential;
 use super::decoy::Decoys;
@@ -13,27 +13,27 @@ use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use uuid::Uuid;
 
-/// A user may have another password for each. All are tried, so that it takes as long for
-/// everybody.
+/// A user may have a different password for each hash. All are tried, so that verification takes
+/// equally long for every user.
 const HASHES: [ScramHash; 2] = [ScramHash::Sha256, ScramHash::Sha512];
 
-/// Of wrong passwords, 64 bytes each.
+/// Maximum number of cached wrong passwords, 64 bytes each.
 const REMEMBERED_MAX: usize = 4096;
 
-/// Remembers which passwords were right and which were wrong: to derive one takes milliseconds.
-/// After a restart thousands of clients come back at once, and an application with an old password
-/// never stops trying it. Only this process can tell anything from what is kept.
+/// Caches the results of password verification, because key derivation takes milliseconds.
+/// Thousands of clients reconnect at once after a restart, and an application with an outdated
+/// password retries forever. The cache entries are meaningless outside this process.
 pub struct Passwords {
     secret: [u8; 32],
     key: hmac::Key,
     /// For the latest version of the users.
     decoys: Mutex<Option<Arc<Decoys>>>,
-    /// By user, one each.
+    /// The last verified password of each user.
     right: Mutex<HashMap<String, hmac::Tag>>,
-    /// The latest, of all users, whether they exist or not.
+    /// Recently rejected passwords of all users, including unknown ones.
     wrong: Mutex<HashSet<Vec<u8>>>,
-    /// As many passwords are derived at a time as there are cores, so that somebody who guesses
-    /// does not hold up those whose password is known.
+    /// Limits concurrent key derivations to the number of cores, so that password guessing does not
+    /// delay clients whose password is cached.
     workers: Semaphore,
 }
 
@@ -55,8 +55,8 @@ impl Default for Passwords {
 }
 
 impl Passwords {
-    /// Whether `password` is the user's, for any mechanism. It takes as long to say that there is
-    /// no such user.
+    /// Whether `password` matches any of the user's credentials. Takes equally long for an unknown
+    /// user.
     pub async fn is_right(
         &self,
         users: &Arc<BTreeMap<String, User>>,
@@ -81,7 +81,7 @@ impl Passwords {
         let Ok(_worker) = self.workers.acquire().await else {
             return false;
         };
-        // Others may have tried it meanwhile.
+        // Another connection may have verified the same password in the meantime.
         if let Some(is_right) = remembered_as() {
             return is_right;
         }
@@ -112,7 +112,7 @@ impl Passwords {
         true
     }
 
-    /// What a user who does not exist is asked for.
+    /// The credential that an unknown user is challenged with.
     pub fn decoy(
         &self,
         users: &Arc<BTreeMap<String, User>>,
@@ -128,7 +128,7 @@ impl Passwords {
         decoys.credential(user, hash)
     }
 
-    /// Whether a password was right the last time, if there was one.
+    /// The cached result of verifying a password, if any.
     fn remembers(
         &self,
         (user, own): (&str, Option<&User>),
@@ -148,7 +148,7 @@ impl Passwords {
     }
 }
 
-/// A password stays right only as long as the credential stays the same.
+/// Includes the credential, so that changing it invalidates the cache entry.
 fn remembered(credential: &Credential, password: &[u8]) -> Vec<u8> {
     [&credential.salt, &credential.stored_key, password].concat()
 }
@@ -169,7 +169,7 @@ mod tests {
         for user in ["ann", "nobody"] {
             assert!(!passwords.is_right(&users, user, b"old").await);
         }
-        // As if others guessed, too.
+        // Occupy all workers, as concurrent password guessing would.
         let cores = available_parallelism().map_or(1, NonZeroUsize::get) as u32;
         let _busy = passwords.workers.acquire_many(cores).await;
         for user in ["ann", "nobody"] {

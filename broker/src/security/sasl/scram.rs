@@ -1,66 +1,70 @@
-//! The broker's side of SCRAM (RFC 5802, and RFC 7677 for SHA-256), without channel binding: both
-//! sides prove that they know the password, or what was derived from it.
+//! The server side of SCRAM (RFC 5802, and RFC 7677 for SHA-256), without channel binding. Both
+//! sides prove that they know the password or the keys derived from it.
 
 use super::credential::{is_same, sign, stored_key};
 use crate::metadata::access::users::{Credential, ScramHash};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
-/// What a client says first.
+/// The client-first message.
 #[derive(Debug, PartialEq, Eq)]
 pub struct First {
-    /// Or the id of a delegation token.
+    /// The user name, or the id of a delegation token.
     pub user: String,
     /// Whether `user` is a token's id.
     pub by_token: bool,
     nonce: String,
     /// The GS2 header, which the client repeats in its final message.
     header: String,
-    /// The message without its head, which both sides sign.
+    /// The message without the GS2 header. Both sides sign it.
     bare: String,
 }
 
-/// What a client has been asked.
+/// The state of an exchange after the server-first message.
 #[derive(Debug)]
 pub struct Challenge {
     hash: ScramHash,
     credential: Credential,
     /// The GS2 header of the first message, in base64.
     binding: String,
-    /// Both nonces.
+    /// The client nonce followed by the server nonce.
     nonce: String,
-    /// The first messages of both sides, as they are signed.
+    /// The client-first and server-first messages, as they appear in the signed AuthMessage.
     said: String,
 }
 
 impl First {
-    /// Reads `n,[a=NAME],n=NAME,r=NONCE[,KEY=VALUE…]`.
+    /// Parses `n,[a=NAME],n=NAME,r=NONCE[,KEY=VALUE…]`.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// Describes why the message is malformed.
     pub fn read(message: &[u8]) -> Result<First, String> {
-        let text = std::str::from_utf8(message).map_err(|_| "the message is no text")?;
+        let text = std::str::from_utf8(message).map_err(|_| "the message is not valid UTF-8")?;
         let mut parts = text.splitn(3, ',');
         let (binding, on_behalf_of, bare) = (parts.next(), parts.next(), parts.next());
         let (Some("n" | "y"), Some(on_behalf_of), Some(bare)) = (binding, on_behalf_of, bare)
         else {
-            return Err("the message does not begin as one without channel binding".to_owned());
+            return Err(
+                "the message does not start with a GS2 header without channel binding".to_owned(),
+            );
         };
         let mut fields = bare.split(',');
         let mut next = |key| fields.next().and_then(|field| field.strip_prefix(key));
         let (Some(user), Some(nonce)) = (next("n="), next("r=")) else {
-            return Err("the message lacks a name or a nonce".to_owned());
+            return Err("the message has no user name or no nonce".to_owned());
         };
         let user = name(user)?;
         if user.is_empty() || nonce.is_empty() {
-            return Err("the name or the nonce is empty".to_owned());
+            return Err("the user name or the nonce is empty".to_owned());
         }
         match on_behalf_of.strip_prefix("a=").map(name).transpose()? {
             None if !on_behalf_of.is_empty() => {
-                return Err("the head of the message makes no sense".to_owned());
+                return Err("malformed GS2 header".to_owned());
             }
             Some(other) if !other.is_empty() && other != user => {
-                return Err(format!("{user} asks to be somebody else"));
+                return Err(format!(
+                    "the authorization id differs from the user name {user}"
+                ));
             }
             _ => {}
         }
@@ -74,8 +78,8 @@ impl First {
         })
     }
 
-    /// Asks for a proof that the client knows the password of `credential`. `nonce` was never used
-    /// before.
+    /// Builds the server-first message, which challenges the client to prove that it knows the
+    /// password of `credential`. `nonce` must be fresh.
     pub fn challenge(
         self,
         credential: Credential,
@@ -97,25 +101,27 @@ impl First {
 }
 
 impl Challenge {
-    /// Reads `c=BINDING,r=NONCE[,KEY=VALUE…],p=PROOF`, and proves in return that this broker
-    /// knows the user.
+    /// Verifies the client-final message `c=BINDING,r=NONCE[,KEY=VALUE…],p=PROOF` and returns the
+    /// server-final message.
     ///
     /// # Errors
-    /// Why the client is not that user.
+    /// Describes why authentication failed.
     pub fn answer(self, message: &[u8]) -> Result<String, String> {
-        let text = std::str::from_utf8(message).map_err(|_| "the message is no text")?;
-        let (signed, proof) = text.rsplit_once(",p=").ok_or("there is no proof")?;
+        let text = std::str::from_utf8(message).map_err(|_| "the message is not valid UTF-8")?;
+        let (signed, proof) = text
+            .rsplit_once(",p=")
+            .ok_or("the message contains no proof")?;
         let mut fields = signed.split(',');
         // The proof covers the header only through this field (RFC 5802, sections 5.1 and 6).
         let binding = fields.next().and_then(|field| field.strip_prefix("c="));
         if binding != Some(&self.binding) {
             return Err("the channel binding differs from the first message's header".to_owned());
         }
-        // Many a librdkafka has its own nonce once more in front of both, which Kafka accepts. What
-        // counts is that ours is signed.
+        // Many librdkafka versions repeat the client nonce before the combined nonce, which Kafka
+        // accepts. It is enough that the server nonce is signed.
         let nonce = fields.next().and_then(|field| field.strip_prefix("r="));
         if !nonce.is_some_and(|nonce| nonce.ends_with(&self.nonce)) {
-            return Err("the answer is not to what was asked".to_owned());
+            return Err("the nonce does not match the challenge".to_owned());
         }
         let proof = BASE64
             .decode(proof)
@@ -133,10 +139,10 @@ impl Challenge {
     }
 }
 
-/// A name as it is: on the way, commas and equals signs are `=2C` and `=3D`.
+/// Unescapes a user name, in which commas and equals signs are sent as `=2C` and `=3D`.
 ///
 /// # Errors
-/// When there is another equals sign in it.
+/// Fails if the name contains any other equals sign.
 pub fn name(escaped: &str) -> Result<String, String> {
     let mut parts = escaped.split('=');
     let mut name = parts.next().unwrap_or_default().to_owned();
@@ -144,7 +150,7 @@ pub fn name(escaped: &str) -> Result<String, String> {
         let (sign, rest) = match (part.strip_prefix("2C"), part.strip_prefix("3D")) {
             (Some(rest), _) => (',', rest),
             (_, Some(rest)) => ('=', rest),
-            _ => return Err("the name has an equals sign that is not escaped".to_owned()),
+            _ => return Err("the user name contains an unescaped equals sign".to_owned()),
         };
         name.push(sign);
         name.push_str(rest);

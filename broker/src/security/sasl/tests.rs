@@ -46,7 +46,7 @@ async fn plain(passwords: &Passwords, message: &str) -> Result<String, Refusal> 
     }
 }
 
-/// The client's side, as far as the broker's question lets it.
+/// Computes the client-final message for the broker's challenge.
 fn proof(
     (hash, repeated): (ScramHash, &str),
     password: &str,
@@ -61,7 +61,7 @@ fn proof(
         ScramHash::Sha512 => pbkdf2::PBKDF2_HMAC_SHA512,
         _ => pbkdf2::PBKDF2_HMAC_SHA256,
     };
-    let iterations = NonZeroU32::new(iterations).expect("some");
+    let iterations = NonZeroU32::new(iterations).expect("non-zero");
     let password = password.as_bytes();
     pbkdf2::derive(algorithm, iterations, &salt, password, &mut salted);
     let client_key = credential::sign(hash, &salted, b"Client Key");
@@ -82,8 +82,8 @@ async fn scram(mechanism: Mechanism, user: &str, password: &str) -> (String, Ste
         panic!("{first:?}");
     };
     let question = String::from_utf8(question).expect("text");
-    let hash = mechanism.hash().expect("one");
-    // As librdkafka 2.0 does, in front of both.
+    let hash = mechanism.hash().expect("a SCRAM mechanism");
+    // Repeat the client nonce, as librdkafka 2.0 does.
     let repeated = if mechanism == Mechanism::ScramSha256 {
         "abc"
     } else {
@@ -92,7 +92,10 @@ async fn scram(mechanism: Mechanism, user: &str, password: &str) -> (String, Ste
     let proof = proof((hash, repeated), password, &bare, &question);
     let last = next(&mut exchange, &passwords, proof.as_bytes()).await;
     let after = next(&mut exchange, &passwords, proof.as_bytes()).await;
-    assert!(matches!(after, Step::Refused(_)), "it is over");
+    assert!(
+        matches!(after, Step::Refused(_)),
+        "the exchange has finished"
+    );
     (question, last)
 }
 
@@ -101,7 +104,7 @@ async fn scram(mechanism: Mechanism, user: &str, password: &str) -> (String, Ste
 fn the_conversation_is_that_of_the_standard() {
     let salt = BASE64.decode("W22ZaJ0SNY7soEsUEjb6gQ==").expect("base64");
     let mut salted = [0; 32];
-    let iterations = NonZeroU32::new(4096).expect("some");
+    let iterations = NonZeroU32::new(4096).expect("non-zero");
     let algorithm = pbkdf2::PBKDF2_HMAC_SHA256;
     pbkdf2::derive(algorithm, iterations, &salt, b"pencil", &mut salted);
     let kept = credential::of_salted(&salted, salt, 4096, ScramHash::Sha256);
@@ -170,11 +173,14 @@ fn the_same_users_log_in_by_every_mechanism() {
                 Ok("ann")
             );
         }
-        let wrong = plain(&passwords, "\0ann\0pen").await.expect_err("refused");
+        let wrong = plain(&passwords, "\0ann\0pen").await.expect_err("rejected");
         let nobody = plain(&passwords, "\0bob\0pencil").await;
-        let nobody = nobody.expect_err("refused");
-        assert_eq!(wrong.told, nobody.told, "they look alike");
-        assert_ne!(wrong.reason, nobody.reason, "but not in the log");
+        let nobody = nobody.expect_err("rejected");
+        assert_eq!(wrong.told, nobody.told, "the client sees the same error");
+        assert_ne!(
+            wrong.reason, nobody.reason,
+            "the log shows different reasons"
+        );
         assert!(plain(&passwords, "bob\0ann\0pencil").await.is_err());
 
         for mechanism in [Mechanism::ScramSha256, Mechanism::ScramSha512] {
@@ -186,7 +192,7 @@ fn the_same_users_log_in_by_every_mechanism() {
             assert_eq!(question.len(), other.len(), "{question} {other}");
             let salt = |question: String| question.split(',').nth(1).map(str::to_owned);
             let (again, _) = scram(mechanism, "bob", "pencil").await;
-            assert_eq!(salt(other), salt(again), "a user's salt stays");
+            assert_eq!(salt(other), salt(again), "an unknown user's salt is stable");
         }
     });
 }
@@ -206,7 +212,7 @@ fn a_password_that_was_changed_is_not_remembered() {
         assert!(passwords.is_right(&after, "ann", b"new").await);
         assert!(!passwords.is_right(&Arc::default(), "ann", b"new").await);
 
-        // One for each mechanism, as Kafka's tools set them.
+        // A different password for each mechanism, as Kafka's tools allow.
         let other = credential::of_password("other", ScramHash::Sha512);
         let mut both = BTreeMap::clone(&after);
         both.entry("ann".to_owned())
@@ -272,7 +278,7 @@ fn a_refused_token_is_told_before_the_login_fails() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
-    /// Whatever is said, nobody gets in who does not know the password.
+    /// Arbitrary messages never authenticate a client that does not know the password.
     #[test]
     fn no_bytes_log_anybody_in(
         mechanism in 0..4_usize,

@@ -1,8 +1,9 @@
-//! Dead letters as records: headers that say which record was given up and why, and its key,
-//! value and headers where the group wants a copy. Names and texts are Kafka's (KIP-1191). Kafka has
-//! no `__dlq.errors.topic.id`, and does not copy headers.
+//! Encodes dead letters as records. Headers identify the original record and the reason. Its key,
+//! value and headers are included if the group enables copies. Header names and texts are Kafka's
+//! (KIP-1191), but Kafka has no `__dlq.errors.topic.id` and does not copy headers.
 //!
-//! The record's own headers come first. A redrive relies on that to tell them from the broker's.
+//! The record's own headers come first. A redrive relies on that to distinguish them from the
+//! broker's.
 
 use super::redrive::GROUP_HEADER;
 use crate::shares::Dead;
@@ -16,12 +17,12 @@ use tidelog_storage::compression::Compression;
 use tidelog_storage::log::GivenUp;
 use uuid::Uuid;
 
-/// What a record takes beside its key, its value, and its headers' names and values; at most.
+/// Upper bound on a record's size, excluding its key, its value, and its header names and values.
 const FRAMING_BYTES: usize = 128;
-/// The two lengths of a copied header, at most.
+/// Upper bound on the two length fields of a copied header.
 const HEADER_FRAMING_BYTES: usize = 10;
 
-/// Where the records are that were given up, and by whom.
+/// The partition and group that the dead letters come from.
 #[derive(Debug, Clone, Copy)]
 pub struct Origin<'a> {
     pub topic: &'a str,
@@ -30,28 +31,28 @@ pub struct Origin<'a> {
     pub group: &'a str,
 }
 
-/// What a batch may be.
+/// Size limits and timestamp of a batch.
 #[derive(Debug, Clone, Copy)]
 pub struct Terms {
-    /// Letters are joined up to this size; a larger one goes alone.
+    /// Target batch size. A larger dead letter gets its own batch.
     pub joined_bytes: usize,
-    /// What the topic takes.
+    /// The topic's `max.message.bytes`.
     pub bytes_max: usize,
     pub now_ms: i64,
 }
 
-/// The letters of the first of some records.
+/// A batch with the dead letters of the first `count` records.
 #[derive(Debug)]
 pub struct Letters {
     pub batch: Bytes,
     pub count: usize,
 }
 
-/// Writes a batch of as many letters as may be joined, and one at least. For their copies
-/// `batch_at` gives the batch that has a record; the letter of what is not there has none.
+/// Builds a batch of as many dead letters as fit, and at least one. `batch_at` returns the batch
+/// that contains a record to copy. If it returns `None`, the dead letter has no copy.
 ///
 /// # Errors
-/// Those of `batch_at`.
+/// Propagates errors from `batch_at`.
 pub fn write<B: Deref<Target = [u8]>, E>(
     origin: Origin<'_>,
     dead: &[Dead],
@@ -85,7 +86,7 @@ pub fn write<B: Deref<Target = [u8]>, E>(
     Ok(Letters { batch, count })
 }
 
-/// False when there is no room for it.
+/// Returns false if the dead letter does not fit.
 fn push(
     batch: &mut BatchBuilder,
     origin: Origin<'_>,
@@ -119,7 +120,7 @@ fn push(
     true
 }
 
-/// In Kafka's words: programs compare them.
+/// Uses Kafka's exact texts, because applications compare them.
 fn reason(reason: GivenUp) -> &'static str {
     match reason {
         GivenUp::Rejected => "Offset rejected by client.",
@@ -127,7 +128,8 @@ fn reason(reason: GivenUp) -> &'static str {
     }
 }
 
-/// In the codec that consumers of the original know already; or in one that may make it fit.
+/// Compresses with the original's codec, which its consumers already support. An oversized
+/// uncompressed batch uses zstd, which may make it fit.
 fn compressed(batch: Bytes, codec: Compression, bytes_max: usize) -> Bytes {
     let codec = match codec {
         Compression::None if batch.len() > bytes_max => Compression::Zstd,
@@ -162,7 +164,7 @@ impl Copy {
         }
     }
 
-    /// Its uncompressed size in a batch, at most.
+    /// Upper bound on the copy's uncompressed size in a batch.
     fn bytes(&self) -> usize {
         let length = |part: &Option<Vec<u8>>| part.as_ref().map_or(0, Vec::len);
         let headers = self.headers.iter();
@@ -172,13 +174,13 @@ impl Copy {
     }
 }
 
-/// Copies of those records of one batch that were given up.
+/// Copies of the dead-lettered records of one batch.
 #[derive(Default)]
 struct Copies {
     records: HashMap<i64, Copy>,
-    /// They are all below this offset.
+    /// All copies are below this offset.
     below: i64,
-    /// The batch has more, for which there is no room.
+    /// Whether the batch has more dead-lettered records that did not fit.
     are_cut: bool,
     codec: Compression,
 }
@@ -198,7 +200,7 @@ impl Copies {
             copies.codec = header.compression().unwrap_or_default();
         }
         let (mut bytes, mut cut_at) = (0, None);
-        // Of a batch that cannot be read to its end members have had no more either.
+        // Ignore decoding errors: members could not read past that point either.
         let _ = for_each_record(batch, |record| {
             if dead
                 .binary_search_by_key(&record.offset, |dead| dead.offset)
@@ -250,7 +252,7 @@ mod tests {
         }
     }
 
-    /// Ten records from `first` on, each with `bytes` of value.
+    /// Ten records starting at `first`, each with a value of `bytes` bytes.
     fn batch(first: i64, bytes: usize, codec: Compression) -> Bytes {
         let mut batch = BatchBuilder::new(first, 0, 1, None);
         for offset in first..first + 10 {
@@ -260,7 +262,7 @@ mod tests {
         compressed(batch.finish(), codec, usize::MAX)
     }
 
-    /// Offsets and copies, as the headers and records of a letter say.
+    /// Decodes the original offset, key and value length of each dead letter.
     fn read(letters: &Letters) -> Vec<(i64, Option<String>, Option<usize>)> {
         let mut all = Vec::new();
         for_each_record(&letters.batch, |record| {
@@ -318,8 +320,8 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(48))]
 
-        /// Whatever was given up, all have a letter in the end, in order, with what the log still
-        /// has, in batches that keep to the limit.
+        /// Every record eventually gets a dead letter, in order, with a copy if the log still has
+        /// it, in batches within the limit.
         #[test]
         fn every_record_has_one_letter(
             offsets in prop::collection::btree_set(0..60i64, 1..40),

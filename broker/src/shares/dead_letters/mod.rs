@@ -1,9 +1,10 @@
-//! Dead letters (KIP-1191): what a share group gives up is written to a topic of its choice, and
-//! only then is the group done with it. So a failure may double a letter, but lose none.
+//! Dead letters (KIP-1191). A rejected or exhausted record is written to the group's dead-letter
+//! topic before it is archived, so a failure may duplicate a dead letter but never loses one.
 //!
-//! [`DeadLetters`] knows where records wait for that. A task each writes them: [`topic`] says where
-//! to, [`letters`] makes the batches, and [`send`] appends them. While that does not work, the
-//! records stay [`tidelog_storage::log::ShareState::Dead`] and are tried again.
+//! [`DeadLetters`] tracks the share partitions with pending dead letters. One task per share
+//! partition writes them: [`topic`] resolves the destination, [`record`] builds the batches, and
+//! [`send`] appends them. Until that succeeds, the records stay
+//! [`tidelog_storage::log::ShareState::Dead`] and the task retries.
 
 mod letters;
 mod redrive;
@@ -36,27 +37,27 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 
-/// How often partitions are looked at that this broker has come to lead: nobody else may ask for
-/// the group there.
+/// Interval between scans of newly led partitions, which is needed because no client may ever fetch
+/// for the group there.
 const LOOK_PAUSE: Duration = Duration::from_secs(5);
-/// So often after a leader has changed: a partition may be opened a moment after that.
+/// Number of scans after a leader change, because a partition may be opened shortly after it.
 const LOOKS: u8 = 2;
 const RETRY_MIN: Duration = Duration::from_millis(250);
 const RETRY_MAX: Duration = Duration::from_secs(30);
-/// Bytes that letters are joined up to; a larger one goes alone.
+/// Target size of a batch of dead letters. A larger dead letter gets its own batch.
 const JOINED_BYTES: usize = 1 << 20;
-/// Batches that are made and sent at a time: each is in memory.
+/// Maximum number of batches being built or sent at a time. Each is held in memory.
 const SENDING_MAX: usize = 32;
 
-/// Writes dead letters until `stop`. `changes` tells of changed metadata: what stood in the way may
-/// be gone.
+/// Writes dead letters until `stop` is set. `changes` signals metadata changes, which may unblock a
+/// writer.
 pub async fn run(
     broker: Arc<Broker>,
     changes: watch::Receiver<u64>,
     mut stop: watch::Receiver<bool>,
 ) {
     let sending = Arc::new(Semaphore::new(SENDING_MAX));
-    // Dropped with this task, which ends all of them.
+    // Dropping the set with this task aborts all writers.
     let mut writing = JoinSet::new();
     let mut busy: BTreeMap<Source, AbortHandle> = BTreeMap::new();
     let mut wanted = BTreeSet::new();
@@ -71,7 +72,7 @@ pub async fn run(
             _ = stop.wait_for(|s| *s) => return,
         }
         busy.retain(|_, task| !task.is_finished());
-        // What is woken while its task ends has another one after that.
+        // A source that is woken while its task is finishing gets a new task afterwards.
         let free = wanted.extract_if(.., |source| !busy.contains_key(source));
         for source in free.collect::<Vec<_>>() {
             let writer = Writer {
@@ -85,12 +86,13 @@ pub async fn run(
     }
 }
 
-/// Which partitions this broker led when it last looked for what others have left.
+/// Finds dead letters that previous leaders left unwritten. Remembers the leader epochs seen in the
+/// last scan.
 struct LookedAt {
     epochs: HashMap<GroupId, i32>,
-    /// Tells of changed leaders: without one there is nothing new to look at.
+    /// Signals leader changes, without which there is nothing new to scan.
     leaders: watch::Receiver<u64>,
-    /// Looks still to be taken.
+    /// Remaining scans.
     due: u8,
 }
 
@@ -103,7 +105,8 @@ impl LookedAt {
         }
     }
 
-    /// Where records wait in partitions that this broker has come to lead since the last look.
+    /// Returns the share partitions with pending dead letters among those that this broker has
+    /// started leading since the last scan.
     fn left_by_others(&mut self, cluster: &Cluster) -> Vec<Source> {
         if self.leaders.has_changed().unwrap_or(true) {
             self.leaders.mark_unchanged();
@@ -154,22 +157,23 @@ struct Writer {
     broker: Arc<Broker>,
     sending: Arc<Semaphore>,
     source: Source,
-    /// Offsets whose letters the topic does not take, and since when. Others do not wait for them.
+    /// Offsets whose dead letters are too large for the topic, with the time of rejection. They do
+    /// not block other dead letters.
     too_large: HashMap<i64, Instant>,
 }
 
-/// What one try comes to.
+/// The result of one write attempt.
 enum Outcome {
-    /// There may be more.
+    /// A batch was written. More dead letters may be pending.
     Written,
-    /// They are written, and that they are is lost: another leader may have come.
+    /// The batch was written, but the state change was lost, possibly because of a leader change.
     Lost,
-    /// There are none left, or another broker has to write them.
+    /// No dead letters remain, or another broker is responsible for them.
     Over,
 }
 
 impl Writer {
-    /// Until none are left, or another broker leads the partition.
+    /// Runs until no dead letters remain or another broker leads the partition.
     async fn run(mut self, mut changes: watch::Receiver<u64>) {
         let broker = self.broker.clone();
         let waiting = &broker.shares.dead_letters;
@@ -189,20 +193,20 @@ impl Writer {
                 Err((trouble, count)) => waiting.is_stuck(&self.source, &trouble, count),
             }
             tokio::time::sleep(RETRY_MIN).await;
-            // Whoever makes the topic does not want to wait.
+            // Retry on a metadata change, so that creating the topic takes effect at once.
             let changed = tokio::time::timeout(pause, changes.changed()).await;
             if changed.is_ok() {
                 self.too_large.clear();
             }
             pause = match self.too_large.is_empty() {
                 true => (pause * 2).min(RETRY_MAX),
-                // There may be others by then.
+                // New dead letters that fit may have arrived by then.
                 false => RETRY_MIN,
             };
         }
     }
 
-    /// Writes one batch of letters. An error comes with how many wait at least.
+    /// Writes one batch of dead letters. An error includes a lower bound on the number pending.
     async fn write_some(&mut self) -> Result<Outcome, (Trouble, usize)> {
         let (broker, source) = (self.broker.clone(), self.source.clone());
         let cluster = &broker.cluster;
@@ -221,7 +225,7 @@ impl Writer {
         }
         let group = cluster.settings().group(&source.group);
         let name = &group.errors_deadletterqueue_topic_name;
-        // A group that gives up records of its own dead letters has them there already.
+        // Records of the group's own dead-letter topic are not written to it again.
         if name.is_empty() || *name == topic.name {
             let offsets: Vec<i64> = dead.iter().map(|dead| dead.offset).collect();
             return buried(queue.buried(&offsets, false).await);
@@ -249,7 +253,11 @@ impl Writer {
                 buried(queue.buried(&offsets, true).await)
             }
             Err((ResponseError::MessageTooLarge, reason)) => {
-                tracing::debug!(?source, offset = written[0].offset, "dead letter: {reason}");
+                tracing::debug!(
+                    ?source,
+                    offset = written[0].offset,
+                    "dead letter is too large: {reason}"
+                );
                 let offsets = written.iter().map(|dead| dead.offset);
                 let now = Instant::now();
                 self.too_large.extend(offsets.map(|offset| (offset, now)));
@@ -270,7 +278,7 @@ fn buried(buried: Result<(), ShareError>) -> Result<Outcome, (Trouble, usize)> {
     })
 }
 
-/// `None` when this broker does not lead the partition any more.
+/// Returns `None` if this broker no longer leads the partition.
 fn write_letters(
     cluster: &Cluster,
     from: &Topic,
@@ -302,15 +310,15 @@ fn write_letters(
             }
         })
     };
-    // Copies may have to come from the disk, and be compressed.
+    // Copying records may read from disk and compress.
     let letters = if copies { blocking(write) } else { write() };
     letters.map(Some).map_err(|error| {
-        tracing::error!("copies of dead letters: {error}");
+        tracing::error!("cannot read the records to copy into dead letters: {error}");
         Trouble::Unreadable
     })
 }
 
-/// The batch with the record at `offset`, if the log has it still.
+/// The batch that contains `offset`, if the log still has it.
 fn batch_at(partition: &Arc<Partition>, offset: i64) -> Result<Option<Slice>, StorageError> {
     let read = partition.log().read(offset, i64::MAX, 1, true);
     let read = match read {

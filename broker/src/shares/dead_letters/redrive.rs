@@ -1,19 +1,21 @@
-//! Copies of dead letters that were brought back to their topic, because the log has lost the
-//! originals. They are for the group that had given them up: the others have had them.
+//! Copies of dead letters that were redriven to their topic because the originals are no longer in
+//! the log. Only the group that dead-lettered them receives them, since other groups have seen the
+//! originals.
 
 use tidelog_storage::batch::{BatchHeader, for_each_record};
 
-/// Names the group. All records of a batch that [`BatchHeader::is_for_one_group`] are for the same.
+/// Names the target group. All records of a batch for which [`BatchHeader::is_for_one_group`] holds
+/// have the same target.
 pub const GROUP_HEADER: &[u8] = b"__dlq.redrive.group";
 
-/// Whether `group` is to take no notice of the records of `batch`. Ordinary batches are told from
-/// these by their header alone.
+/// Whether `group` must skip the records of `batch`. Ordinary batches are recognized by their
+/// header alone.
 pub fn is_for_another(header: &BatchHeader, batch: &[u8], group: &str) -> bool {
     if !header.is_for_one_group() {
         return false;
     }
     let mut is_for_another = false;
-    // Where nobody is named, or nothing can be read, it is for all.
+    // A batch that names no group or cannot be decoded is delivered to all groups.
     let _ = for_each_record(batch, |record| {
         let headers = record.headers().unwrap_or_default();
         let named = headers.iter().rfind(|(name, _)| *name == GROUP_HEADER);
@@ -28,7 +30,7 @@ mod tests {
     use super::*;
     use tidelog_storage::batch::{BatchBuilder, set_max_timestamp, validate_produced};
 
-    /// A batch with `group` in its records' headers, as the command line writes it.
+    /// A batch with `group` in its record headers, as the CLI writes it.
     fn copy_for(group: Option<&str>, marked: bool) -> Vec<u8> {
         let mut batch = BatchBuilder::new(0, 0, 7, None);
         let header = group.map(|group| (GROUP_HEADER, Some(group.as_bytes())));

@@ -1,4 +1,4 @@
-//! Dead letters on their way into the topic's partition, which another broker may lead.
+//! Appends dead letters to the dead-letter topic, whose partition another broker may lead.
 
 use super::topic::{self, Trouble};
 use crate::broker::Broker;
@@ -12,16 +12,17 @@ use std::time::Duration;
 use tidelog_storage::batch::BatchError;
 use tokio::time::timeout;
 
-/// Largest batch, whatever the topic allows: it is sent to another broker in one piece.
+/// Maximum batch size regardless of the topic's limit, because a batch is sent to another broker in
+/// one message.
 pub const BYTES_MAX: usize = 32 << 20;
-/// How long the partition's leader may need.
+/// How long to wait for the partition's leader.
 const CALL_LIMIT: Duration = Duration::from_secs(30);
 
-/// Appends a batch to a partition of `topic`, wherever that is led. After an error it may be there
-/// all the same.
+/// Appends a batch to a partition of `topic` on its leader. The batch may have been written even if
+/// this fails.
 ///
 /// # Errors
-/// Why it is not, in words; its code is `MESSAGE_TOO_LARGE` where another try changes nothing.
+/// An error code and a description. `MESSAGE_TOO_LARGE` means that retrying will not help.
 pub async fn append(
     broker: &Broker,
     topic: &Topic,
@@ -31,7 +32,10 @@ pub async fn append(
     let cluster = &broker.cluster;
     let too_large = ResponseError::MessageTooLarge;
     if records.len() > BYTES_MAX {
-        let reason = format!("it has {} bytes, the limit is {BYTES_MAX}", records.len());
+        let reason = format!(
+            "the batch has {} bytes, the limit is {BYTES_MAX}",
+            records.len()
+        );
         return Err((too_large, reason));
     }
     let leader = cluster.node.leader_of(topic.partitions[partition].group);
@@ -47,16 +51,17 @@ pub async fn append(
     let told = if leader.leader == cluster.id {
         let told = timeout(CALL_LIMIT, append_here(broker, letters)).await;
         told.map_err(|_| {
-            let reason = format!("partition {partition} has not stored them in {CALL_LIMIT:?}");
+            let reason =
+                format!("the append to partition {partition} timed out after {CALL_LIMIT:?}");
             (ResponseError::RequestTimedOut, reason)
         })?
     } else {
         let call = PeerCall::AppendLetters(letters);
         let to = leader.leader;
         let reply = peer_calls::ask(cluster, to, call, CALL_LIMIT).await;
-        let reply = reply.map_err(|error| (error, format!("broker {to} cannot be reached")))?;
+        let reply = reply.map_err(|error| (error, format!("broker {to} is unreachable")))?;
         reply.told.ok_or_else(|| {
-            let reason = format!("broker {to} takes no dead letters yet: upgrade it");
+            let reason = format!("broker {to} does not support dead letters; upgrade it");
             (ResponseError::UnsupportedVersion, reason)
         })?
     };
@@ -67,8 +72,8 @@ pub async fn append(
     }
 }
 
-/// Appends a batch to a partition that this broker leads. It has the last word on whether the topic
-/// takes dead letters.
+/// Appends a batch to a partition that this broker leads. The leader makes the final check that the
+/// topic accepts dead letters.
 pub async fn append_here(broker: &Broker, letters: AppendLetters) -> Told {
     let refused = |error: ResponseError, reason: String| Told {
         code: error.code().into(),

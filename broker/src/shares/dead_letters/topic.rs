@@ -1,6 +1,6 @@
-//! Which topic the dead letters of a group go to. Who may only read must not get a broker to write
-//! anywhere else, by naming a topic that is closed to them: so its name has to begin with a prefix,
-//! and the topic itself has to allow it (KIP-1191).
+//! Resolves a group's dead-letter topic. A user with only read access must not be able to make the
+//! broker write to an arbitrary topic, so the topic's name must start with a prefix and the topic
+//! must opt in (KIP-1191).
 
 use crate::cluster::Cluster;
 use crate::metadata::Topic;
@@ -10,42 +10,46 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a creation waits for leaders; the letters wait for them anyway.
+/// How long topic creation waits for leaders. The dead letters wait for them in any case.
 const CREATE_WAIT: Duration = Duration::from_secs(3);
 
 /// Why dead letters cannot be written.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Trouble {
-    #[error("topic {0} cannot take dead letters: names that begin with __ are the cluster's own")]
+    #[error(
+        "topic {0} cannot receive dead letters: names that start with __ are reserved for \
+         internal topics"
+    )]
     Internal(String),
     #[error(
-        "topic {name} cannot take dead letters: its name does not begin with {prefix} \
+        "topic {name} cannot receive dead letters: its name does not start with {prefix} \
          (errors.deadletterqueue.topic.name.prefix)"
     )]
     Prefix { name: String, prefix: String },
     #[error(
-        "there is no topic {0} for dead letters; create it with \
+        "dead-letter topic {0} does not exist; create it with \
          errors.deadletterqueue.group.enable=true"
     )]
     Missing(String),
     #[error(
-        "topic {0} does not take dead letters: set its errors.deadletterqueue.group.enable=true"
+        "topic {0} does not accept dead letters: set errors.deadletterqueue.group.enable=true \
+         on it"
     )]
     Closed(String),
-    #[error("topic {name} cannot be created for dead letters: {reason}")]
+    #[error("cannot create dead-letter topic {name}: {reason}")]
     NotCreated { name: String, reason: String },
     #[error(
-        "dead letters are too large for topic {0}: raise its max.message.bytes, or let the group \
-         do without copies (errors.deadletterqueue.copy.record.enable)"
+        "dead letters are too large for topic {0}: raise its max.message.bytes, or disable \
+         errors.deadletterqueue.copy.record.enable for the group"
     )]
     TooLarge(String),
-    #[error("topic {name} takes no dead letters at the moment: {reason}")]
+    #[error("cannot append dead letters to topic {name}: {reason}")]
     Refused { name: String, reason: String },
-    #[error("the records that were given up cannot be read")]
+    #[error("cannot read the records to copy into dead letters")]
     Unreadable,
 }
 
-/// Whether groups may have their dead letters in a topic of this name.
+/// Checks that `name` is allowed for a dead-letter topic.
 pub fn check_name(name: &str, prefix: &str) -> Result<(), Trouble> {
     if name.starts_with("__") {
         return Err(Trouble::Internal(name.to_owned()));
@@ -59,10 +63,10 @@ pub fn check_name(name: &str, prefix: &str) -> Result<(), Trouble> {
     Ok(())
 }
 
-/// The topic of this name, if it may take dead letters.
+/// Returns the topic if it accepts dead letters.
 pub fn check(cluster: &Cluster, name: &str) -> Result<Arc<Topic>, Trouble> {
     let topic = cluster.metadata.load().topic(name).cloned();
-    // After the metadata: who finds a topic finds its settings.
+    // Load the settings after the metadata, so that they cover any topic that was found.
     let settings = cluster.settings();
     check_name(
         name,
@@ -76,7 +80,7 @@ pub fn check(cluster: &Cluster, name: &str) -> Result<Arc<Topic>, Trouble> {
     }
 }
 
-/// The same, after it was created where it is missing and brokers may do that.
+/// Like [`check`], but first creates a missing topic if auto-creation is enabled.
 pub async fn find(cluster: &Cluster, name: &str) -> Result<Arc<Topic>, Trouble> {
     let checked = check(cluster, name);
     let creates = |cluster: &Cluster| {
@@ -90,7 +94,7 @@ pub async fn find(cluster: &Cluster, name: &str) -> Result<Arc<Topic>, Trouble> 
     }
     let configs = [
         ("errors.deadletterqueue.group.enable", "true"),
-        // The time of the write, whatever brokers say of other topics.
+        // Keep the time at which the dead letter was created, regardless of the broker default.
         ("message.timestamp.type", "CreateTime"),
     ];
     let configs = configs.map(|(name, value)| (name.to_owned(), value.to_owned()));
@@ -100,8 +104,8 @@ pub async fn find(cluster: &Cluster, name: &str) -> Result<Arc<Topic>, Trouble> 
         ..NewTopic::default()
     };
     match create_topic(cluster, &new, CREATE_WAIT).await {
-        Ok(_) => tracing::info!(topic = name, "created for dead letters"),
-        // By another broker, for another partition.
+        Ok(_) => tracing::info!(topic = name, "created dead-letter topic"),
+        // Another broker created it for another partition.
         Err(refused) if refused.error == ResponseError::TopicAlreadyExists => {}
         Err(refused) => {
             return Err(Trouble::NotCreated {

@@ -1,4 +1,4 @@
-//! Where records wait for their dead letters, and what keeps them waiting.
+//! Tracks the share partitions with pending dead letters, and the errors that block them.
 
 use super::Trouble;
 use parking_lot::Mutex;
@@ -17,13 +17,13 @@ pub struct Source {
 /// Dead letters that cannot be written.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stuck {
-    /// Why not, in words for people.
+    /// A human-readable reason.
     pub trouble: String,
-    /// How many records wait for it; there may be more.
+    /// A lower bound on the number of blocked records.
     pub count: usize,
 }
 
-/// What is to be written, for who writes it, and what cannot be, for who asks.
+/// Pending work for the dead-letter writer, and blocked dead letters for status reports.
 #[derive(Debug, Default)]
 pub struct DeadLetters {
     wanted: Mutex<BTreeSet<Source>>,
@@ -32,8 +32,8 @@ pub struct DeadLetters {
 }
 
 impl DeadLetters {
-    /// Has the dead letters of `group` written: it has given up records there, and that is
-    /// committed.
+    /// Schedules writing the dead letters of `group` in a partition. Called once the records' state
+    /// change is committed.
     pub fn wake(&self, topic: Uuid, partition: i32, group: &str) {
         self.wanted.lock().insert(Source {
             topic,
@@ -43,7 +43,7 @@ impl DeadLetters {
         self.added.notify_one();
     }
 
-    /// Waits until there are some to be written.
+    /// Waits for share partitions with pending dead letters.
     pub(super) async fn woken(&self) -> BTreeSet<Source> {
         loop {
             let wanted = std::mem::take(&mut *self.wanted.lock());
@@ -54,7 +54,7 @@ impl DeadLetters {
         }
     }
 
-    /// Those that cannot be written, by where their records are.
+    /// The blocked dead letters, by source.
     pub fn stuck(&self) -> Vec<(Source, Stuck)> {
         let stuck = self.stuck.lock();
         let all = stuck.iter();
@@ -62,7 +62,8 @@ impl DeadLetters {
             .collect()
     }
 
-    /// Why those of `group` cannot be written there; `None` when nothing stands in the way.
+    /// Why the dead letters of `group` in a partition cannot be written, or `None` if they are not
+    /// blocked.
     pub fn trouble(&self, topic: Uuid, partition: i32, group: &str) -> Option<String> {
         let source = Source {
             topic,
@@ -73,14 +74,15 @@ impl DeadLetters {
         stuck.get(&source).map(|stuck| stuck.trouble.clone())
     }
 
-    /// Says so once, however many of the group's partitions have the same trouble.
+    /// Records an error. Logs it only once, even if several partitions of the group have the same
+    /// error.
     pub(super) fn is_stuck(&self, source: &Source, trouble: &Trouble, count: usize) {
         let trouble = trouble.to_string();
         let mut stuck = self.stuck.lock();
         let mut of_group = stuck.iter().filter(|(at, _)| at.group == source.group);
         if !of_group.any(|(_, known)| known.trouble == trouble) {
             let group = &source.group;
-            tracing::warn!(group, "records that were given up wait: {trouble}");
+            tracing::warn!(group, "cannot write dead letters; will retry: {trouble}");
         }
         stuck.insert(source.clone(), Stuck { trouble, count });
     }
@@ -90,7 +92,7 @@ impl DeadLetters {
         let was_stuck = stuck.remove(source).is_some();
         if was_stuck && !stuck.keys().any(|at| at.group == source.group) {
             let group = &source.group;
-            tracing::info!(group, "no record waits for its dead letter any more");
+            tracing::info!(group, "dead letters are no longer blocked");
         }
     }
 }
@@ -119,7 +121,7 @@ mod tests {
         letters.flows(&source(0, "g"));
         assert_eq!(letters.trouble(Uuid::nil(), 0, "g"), None);
         let told = letters.trouble(Uuid::nil(), 1, "g").unwrap_or_default();
-        assert!(told.contains("no topic dlq.jobs"), "{told}");
+        assert!(told.contains("dlq.jobs does not exist"), "{told}");
     }
 
     #[tokio::test]
@@ -133,7 +135,7 @@ mod tests {
         tokio::pin!(woken);
         tokio::select! {
             biased;
-            _ = &mut woken => panic!("woken for nothing"),
+            _ = &mut woken => panic!("spurious wake-up"),
             () = std::future::ready(()) => {}
         }
         letters.wake(Uuid::nil(), 2, "g");
