@@ -1,23 +1,24 @@
-//! How long share groups wait for records of a topic with `message.delay.ms`.
+//! Delays the delivery of records to share groups on topics with `message.delay.ms`.
 //!
-//! A batch's largest timestamp says when it was written, so that nothing is unpacked. That may be a
-//! producer's clock, and wrong: no record waits for longer than the delay after the leader has
-//! found it in the log.
+//! A batch's maximum timestamp serves as its write time, so nothing is decompressed. That timestamp
+//! may come from a producer's skewed clock, so a record never waits longer than the delay after the
+//! leader first sees it in the log.
 
 use tidelog_storage::batch::BatchHeader;
 
-/// What one queue remembers of the records that it waits for.
+/// The delay state of one share partition.
 #[derive(Debug, Default, Clone, Copy)]
 pub struct Delay {
-    /// The leader has found all batches that begin below this offset,
+    /// The leader has seen all batches that start below this offset.
     found_below: i64,
-    /// at this time, or earlier.
+    /// The latest time at which the leader saw those batches.
     found_ms: i64,
 }
 
 impl Delay {
-    /// Until when `next` waits, in milliseconds since 1970; `None`: it is due. `next` is the first
-    /// batch that no member has had, and `log_end` where the log ends now.
+    /// When `next` becomes due, in milliseconds since the Unix epoch, or `None` if it is due now.
+    /// `next` is the first batch that has never been acquired, and `log_end` is the current log end
+    /// offset.
     pub fn until(
         &mut self,
         next: &BatchHeader,
@@ -38,7 +39,7 @@ impl Delay {
                 found_ms: now_ms,
             };
         }
-        // This broker's clock may have been set back.
+        // This broker's clock may have moved backwards.
         self.found_ms = self.found_ms.min(now_ms);
         let written_ms = match next.max_timestamp {
             ..0 => self.found_ms,
@@ -62,9 +63,9 @@ mod tests {
         BatchHeader::parse(&batch.finish()).expect("a batch")
     }
 
-    /// When each batch is handed out, where `(written_ms, clock_ms)` says when it came and by how
-    /// much its producer's clock is wrong. The queue looks when one comes, and when it said that it
-    /// would.
+    /// Simulates when each batch is delivered, given its write time and its producer's clock skew
+    /// as `(written_ms, clock_ms)`. The share partition is polled when a batch arrives and at the
+    /// due time that it reported.
     fn handed_out(batches: &[(i64, i64)]) -> Vec<i64> {
         let mut delay = Delay::default();
         let (mut now, mut next, mut out) = (0, 0, Vec::new());
@@ -80,7 +81,7 @@ mod tests {
                         next += 1;
                     }
                     Some(due) => {
-                        assert!(due > now, "due at {due} and waited for at {now}");
+                        assert!(due > now, "due at {due} but withheld at {now}");
                         wake = wake.min(due);
                         break;
                     }
@@ -107,9 +108,9 @@ mod tests {
             let mut now = 0;
             let batches: Vec<_> = batches.iter().map(|(pause, clock)| { now += pause; (now, *clock) }).collect();
             for (out, (written, clock)) in handed_out(&batches).iter().zip(&batches) {
-                prop_assert!(*out <= written + 2 * DELAY_MS, "{written} came out at {out}");
+                prop_assert!(*out <= written + 2 * DELAY_MS, "written at {written}, delivered at {out}");
                 let early = *out < written + DELAY_MS;
-                prop_assert!(!early || *clock < 0, "{written} came out at {out}");
+                prop_assert!(!early || *clock < 0, "written at {written}, delivered at {out}");
             }
         }
     }

@@ -1,25 +1,26 @@
-//! Which partitions a member may have records of, over its sessions.
+//! Tracks the partitions in which a member may have acquired records, across its sessions.
 //!
-//! Who hands out to it and who takes back hold the same lock, which the sessions of a member pass
-//! on: nothing is handed out to a session that is over, and none takes back what a later one got.
+//! Acquiring and releasing take the same lock, which each session of a member inherits from the
+//! previous one. So a closed session never acquires records, and never releases records that a
+//! later session acquired.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::sync::{Mutex, MutexGuard};
 use uuid::Uuid;
 
-/// A partition, by the id of its topic.
+/// A topic id and a partition index.
 pub type Place = (Uuid, i32);
 
-/// Of one member.
+/// The lock around one member's acquired partitions.
 #[derive(Default)]
 pub struct Hands(Mutex<InHand>);
 
 #[derive(Default)]
 pub struct InHand {
-    /// The number of the session that has taken them over last.
+    /// The number of the latest session that took ownership.
     pub session: u64,
-    /// Partitions of which there may be records in hand.
+    /// Partitions in which the member may have acquired records.
     pub places: BTreeSet<Place>,
 }
 
@@ -30,14 +31,14 @@ impl Hands {
 }
 
 impl InHand {
-    /// Notes that records of `place` are about to be in hand. Whether this session had none of it
-    /// before.
+    /// Notes that records of `partition` are about to be acquired. Returns whether the partition is
+    /// new to this session.
     pub fn reach_into(&mut self, place: Place) -> bool {
         self.places.insert(place)
     }
 }
 
-/// The hands of a session's member, for queues that give it something while it waits.
+/// Lets share partitions acquire records on behalf of a session's member while it waits.
 #[derive(Clone)]
 pub struct Reach {
     pub hands: Arc<Hands>,
@@ -46,9 +47,9 @@ pub struct Reach {
 }
 
 impl Reach {
-    /// What is decided until the guard is dropped goes back when the session ends. `None` when it is
-    /// over, or has not [reached into](InHand::reach_into) `place` yet, or something else is decided
-    /// for it just now.
+    /// Records acquired while the guard is held are released when the session ends. Returns `None`
+    /// if the session has ended, has not [tracked](InHand::reach_into) `partition` yet, or the lock
+    /// is busy.
     pub fn try_hold(&self, place: Place) -> Option<MutexGuard<'_, InHand>> {
         let hands = self.hands.0.try_lock().ok()?;
         let is_open = hands.session <= self.session && hands.places.contains(&place);

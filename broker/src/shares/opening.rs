@@ -1,7 +1,7 @@
-//! Where queues are while they are in memory, and how they get there.
+//! The cache of share partitions, and how they are loaded.
 //!
-//! One who takes a group over has a majority of the partition's replicas agree, which takes
-//! milliseconds, or for ever where there is none. Others wait for that no longer than [`PATIENCE`].
+//! Taking over a group needs a majority of the partition's replicas. That takes milliseconds, or
+//! blocks indefinitely without a quorum, so other requests wait at most [`OPEN_TIMEOUT`].
 
 use super::{Queue, ShareError, Shares};
 use crate::metadata::Topic;
@@ -14,24 +14,24 @@ use tidelog_replication::GroupId;
 use tokio::sync::MutexGuard;
 use tokio::time::{Instant, timeout};
 
-/// For how long one partition may keep a member from the records of the others.
+/// How long one partition may delay a member's fetch from its other partitions.
 pub const PATIENCE: Duration = Duration::from_secs(5);
-/// The same while locks run: what is given up has cost its records a delivery, which a slow disk is
-/// not to take from them.
+/// The same limit while waiting for acquisitions to commit. It is longer because a timeout costs
+/// the records a delivery attempt, which a slow disk should not cause.
 pub const COMMITTED_WITHIN: Duration = Duration::from_secs(15);
 
-/// Where one queue is.
+/// The cache entry of one share partition.
 #[derive(Default)]
 pub struct Slot {
     queue: Mutex<Option<Arc<Queue>>>,
-    /// Held by who takes the group over,
+    /// Held while the group is being taken over.
     opening: tokio::sync::Mutex<()>,
-    /// since then.
+    /// When `opening` was last acquired.
     pub(super) since: Mutex<Option<Instant>>,
 }
 
 impl Slot {
-    /// The queue, where it still decides for the replica that was found.
+    /// The share partition, if it is still active for the given replica.
     pub fn deciding(&self, found: &Found) -> Option<Arc<Queue>> {
         let queue = self.queue.lock();
         queue.clone().filter(|queue| queue.decides_for(found))
@@ -44,7 +44,7 @@ impl Slot {
         }
     }
 
-    /// For who changes which queue it is.
+    /// Must be held to replace the share partition.
     pub async fn opening(&self) -> MutexGuard<'_, ()> {
         let opening = self.opening.lock().await;
         *self.since.lock() = Some(Instant::now());
@@ -55,14 +55,14 @@ impl Slot {
         self.opening.try_lock().is_err()
     }
 
-    /// Others have waited for it in vain.
+    /// Whether opening has been in progress for longer than the timeout.
     fn is_stuck(&self) -> bool {
         let since = *self.since.lock();
         self.is_being_opened() && since.is_some_and(|since| since.elapsed() >= PATIENCE)
     }
 }
 
-/// Forgets a slot that has no queue, once nobody uses it.
+/// Removes an empty slot once it is no longer in use.
 pub struct Tidying<'a> {
     shares: &'a Shares,
     partition: GroupId,
@@ -76,11 +76,11 @@ impl Drop for Tidying<'_> {
 }
 
 impl Shares {
-    /// As [`Shares::open`], for who has others to ask as well. A queue that takes longer than
-    /// [`PATIENCE`] is opened all the same, for the next one who comes.
+    /// Like [`Shares::open`], for requests that span several partitions. If opening exceeds
+    /// [`OPEN_TIMEOUT`], it continues in the background for the next request.
     ///
     /// # Errors
-    /// As [`Shares::open`], and when it takes longer.
+    /// Fails like [`Shares::open`], and on timeout.
     pub async fn open_soon(
         self: &Arc<Self>,
         topic: &Arc<Topic>,
@@ -108,14 +108,14 @@ impl Shares {
         opened.unwrap_or(Err(ShareError::Lost))
     }
 
-    /// The queues of a partition that are in memory.
+    /// The cached share partitions of a partition.
     pub(super) fn of_partition(&self, partition: GroupId) -> Vec<Arc<Queue>> {
         let queues = self.queues.lock();
         let slots = queues.get(&partition).into_iter().flat_map(|q| q.values());
         slots.filter_map(|slot| slot.queue.lock().clone()).collect()
     }
 
-    /// The queue, if it is in memory and decides.
+    /// The share partition, if it is cached and active.
     pub(super) fn deciding(&self, found: &Found, group: &str) -> Option<Arc<Queue>> {
         let queue = {
             let queues = self.queues.lock();
@@ -136,7 +136,7 @@ impl Shares {
         slot
     }
 
-    /// To be held by who uses a slot, and for longer than that.
+    /// Returns a guard that must outlive the caller's reference to the slot.
     pub(super) fn tidying<'a>(&'a self, found: &Found, group: &'a str) -> Tidying<'a> {
         Tidying {
             shares: self,
@@ -145,13 +145,13 @@ impl Shares {
         }
     }
 
-    /// Drops a queue that has ended.
+    /// Evicts a share partition that has been shut down.
     pub(super) fn forget_queue(&self, queue: &Arc<Queue>) {
         let (partition, group) = (queue.partition_group(), &queue.source().group);
         self.prune(partition, group, |here| Arc::ptr_eq(here, queue));
     }
 
-    /// Drops a group's queue where it `is_over`, and what is kept for the next one.
+    /// Evicts a group's share partition if `should_evict` says so, and removes its slot if unused.
     fn prune(&self, partition: GroupId, group: &str, is_over: impl Fn(&Arc<Queue>) -> bool) {
         let mut queues = self.queues.lock();
         let Some(groups) = queues.get_mut(&partition) else {
@@ -160,7 +160,7 @@ impl Shares {
         if let Some(slot) = groups.get(group) {
             let mut here = slot.queue.lock();
             here.take_if(|here| is_over(here));
-            // Somebody who is about to open the next one knows the slot.
+            // A task that is about to open the next share partition holds a reference to the slot.
             let is_wanted = here.is_some() || Arc::strong_count(slot) > 1;
             drop(here);
             if !is_wanted {

@@ -1,11 +1,13 @@
-//! One group's queue in one partition.
+//! A share partition: the state of one share group in one partition.
 //!
-//! `state` decides, by the `rules` of the group's settings; `batches` finds records in the log;
-//! `committed` waits for what was decided, and `aside` has what is written with the next decision;
-//! `line` has who waits, and `ahead` gives them what is only coming; `clock` ends locks and pauses.
-//! Here they meet: under the lock of the state, what was decided is taken over and proposed at once,
-//! so that changes are in the log in the order of decisions. The next decision does not wait for the
-//! last one to be committed; whoever was answered does.
+//! `state` is the state machine, parameterized by `config`. `batches` reads records from the log,
+//! `committed` waits for replication, `deferred_acks` buffers acknowledgements for the next change,
+//! `waiters` queues waiting members, `early_acquire` serves them batches that are still being
+//! replicated, and `timers` expires locks and backoffs.
+//!
+//! This module ties them together. Each change is applied and proposed under the state lock, so
+//! changes reach the log in the order in which they were made. A change does not wait for the
+//! previous one to be committed, but the response to the client does.
 
 mod ahead;
 mod aside;
@@ -53,40 +55,40 @@ use tokio::time::Instant;
 /// First `share.version` with dead letters.
 const FIRST_WITH_DEAD_LETTERS: i16 = 2;
 
-/// Which queue it is.
+/// Identifies a share partition and gives it access to the broker.
 pub(super) struct Place {
     pub shares: Weak<Shares>,
     pub cluster: Arc<Cluster>,
     pub partition: Arc<Partition>,
-    /// In which this broker leads.
+    /// The leader epoch in which this broker leads the partition.
     pub epoch: i32,
-    /// Where it is for people, and whose.
+    /// The topic, partition and group.
     pub source: Source,
 }
 
-/// One group's queue in one partition.
+/// The state of one share group in one partition.
 pub struct Queue {
     place: Place,
     state: Mutex<State>,
     aside: Aside,
-    /// Held by who looks for records, so that no two read the same.
+    /// Held while reading records to acquire, so that concurrent fetches do not read the same ones.
     looking: tokio::sync::Mutex<()>,
-    /// It was thrown away: others decide.
+    /// Whether this instance has been discarded.
     over: AtomicBool,
-    /// Who waits for records, and who wants to hear of every change.
+    /// Members that wait for records. `waiters` holds those that are notified of every change.
     line: Line,
     waiters: Waiters,
-    /// Something is to happen earlier than the clock waits for.
+    /// Wakes the timer task when something is due before its next scheduled run.
     alarm: Arc<Notify>,
     began: Instant,
-    /// When the clock looks next, by [`Moment::run_ms`],
+    /// When the timer task runs next, in [`Moment::run_ms`].
     wakes_ms: AtomicU64,
-    /// and when somebody used the queue last.
+    /// When the share partition was last used, on the same clock.
     used_ms: AtomicU64,
 }
 
 impl Queue {
-    /// A queue that this broker has taken over, with its clock.
+    /// Creates a share partition that this broker has taken over, and starts its timer task.
     pub(super) fn start(place: Place, progress: ShareProgress) -> Arc<Queue> {
         let queue = Arc::new(Queue::of(place, progress, false));
         queue.tell_of_dead();
@@ -94,7 +96,8 @@ impl Queue {
         queue
     }
 
-    /// For who only looks: what is asked of it otherwise, the queue itself is asked for.
+    /// Creates a read-only view. Operations that change state are forwarded to the active share
+    /// partition.
     pub(super) fn view(place: Place, progress: ShareProgress) -> Arc<Queue> {
         let queue = Queue::of(place, progress, true);
         {
@@ -127,11 +130,11 @@ impl Queue {
         }
     }
 
-    /// Hands out what there is for `member`, which may be nothing. Resolves when that is committed.
-    /// Decided in the order of calls.
+    /// Acquires the available records for `member`, possibly none, and resolves once that is
+    /// committed. Calls are applied in order.
     ///
     /// # Errors
-    /// When the records cannot be read, or the partition is led elsewhere.
+    /// Fails if the records cannot be read or this broker no longer leads the partition.
     pub async fn acquire(
         self: &Arc<Self>,
         member: &Arc<str>,
@@ -144,11 +147,11 @@ impl Queue {
         Ok(acquired)
     }
 
-    /// As [`acquire`](Self::acquire), for who asks several queues before waiting for any: what was
-    /// handed out may be sent once it is committed.
+    /// Like [`acquire`](Self::acquire), but returns before the commit, so that a fetch can acquire
+    /// from several partitions concurrently. The records may be sent only after the commit.
     ///
     /// # Errors
-    /// As [`acquire`](Self::acquire).
+    /// Fails like [`acquire`](Self::acquire).
     pub async fn hand_out(
         self: &Arc<Self>,
         member: &Arc<str>,
@@ -172,7 +175,8 @@ impl Queue {
                 let mut state = self.state.lock();
                 self.follow_log(&mut state);
                 if state.end_pauses(self.now()) {
-                    // The clock does not tell of it any more.
+                    // The timer task will no longer see these backoffs expire, so wake the waiters
+                    // here.
                     self.waiters.wake();
                 }
                 state.places(appetite.records, reach, &rules)
@@ -185,7 +189,7 @@ impl Queue {
             };
             let batches = match Batches::read(log, &places, looking) {
                 Ok(batches) => batches,
-                // The log has lost them a moment ago.
+                // The records were deleted from the log a moment ago.
                 Err(StorageError::OffsetOutOfRange { offset, start, .. }) if offset < start => {
                     continue;
                 }
@@ -214,14 +218,14 @@ impl Queue {
                 };
                 return Ok(Some((acquired, committed)));
             }
-            // There was nothing for members: further on there may be, perhaps behind a long
-            // transaction that was aborted.
+            // Nothing was deliverable. Read further ahead, for example past a long aborted
+            // transaction.
             reach = reach.max(appetite.records).saturating_mul(4);
         }
     }
 
-    /// Takes what `member` says of its records: all of it or nothing. It counts from the call on,
-    /// and is committed when the future is ready.
+    /// Applies the acknowledgements of `member` atomically. They take effect at the call and are
+    /// committed when the future resolves.
     pub fn acknowledge(
         self: &Arc<Self>,
         member: &str,
@@ -244,10 +248,10 @@ impl Queue {
         self.state.lock().suspects(member, || self.rules())
     }
 
-    /// Offers records once more that the group is done with: those that the log has lost.
+    /// Makes finished records available again. Returns the offsets that are no longer in the log.
     ///
     /// # Errors
-    /// When the partition is led elsewhere.
+    /// Fails if this broker no longer leads the partition.
     pub async fn offer_again(self: &Arc<Self>, offsets: &[i64]) -> Result<Vec<i64>, ShareError> {
         let queue = self.decider().await?;
         let mut offsets = offsets.to_vec();
@@ -262,10 +266,10 @@ impl Queue {
         Ok(offsets)
     }
 
-    /// The first records whose dead letters are to be written, in order. That they were given up is
-    /// committed.
+    /// The first records whose dead letters are pending, in offset order. Includes only records
+    /// whose state is committed.
     pub fn dead(&self) -> Vec<Dead> {
-        /// More are asked for once these are written.
+        /// The writer asks for more after writing these.
         const DEAD_MAX: usize = 1000;
         if self.state.lock().progress().counts().dead == 0 {
             return Vec::new();
@@ -293,8 +297,8 @@ impl Queue {
         dead.flatten().filter(is_dead).take(DEAD_MAX).collect()
     }
 
-    /// Is done with records whose dead letters are `written`, or for which the group has no topic
-    /// any more. Takes no notice of those that are not [`Dead`].
+    /// Archives records whose dead letters were `written`, or whose group no longer has a
+    /// dead-letter topic. Ignores records that are not [`Dead`].
     pub fn buried(
         self: &Arc<Self>,
         offsets: &[i64],
@@ -308,15 +312,15 @@ impl Queue {
         })
     }
 
-    /// `waiter` is notified whenever there may be something to hand out that was not before: new
-    /// records, some that were given back, or whose pause or lock is over. Register first, then
-    /// look, then wait. Who takes whatever there is waits [in line](InLine).
+    /// Notifies `waiter` whenever records may have become available: appended, released, or after a
+    /// backoff or lock expired. Register first, then check, then wait. A member that accepts any
+    /// record uses [`InLine`] instead.
     pub fn notify_on_change(&self, waiter: &Arc<Notify>) {
         self.place.partition.notify_on_change(waiter);
         self.waiters.register(waiter);
     }
 
-    /// Has `decide` decide, and what it has decided replicated.
+    /// Computes a change with `decide`, then applies and replicates it.
     fn change(
         self: &Arc<Self>,
         decide: impl FnOnce(&mut State, &Rules, Moment) -> Result<ShareStep, ShareError>,
@@ -327,7 +331,7 @@ impl Queue {
         }
     }
 
-    /// What `decide` decides, with the state that it was decided from.
+    /// Runs `decide` and returns its step together with the still locked state.
     fn decided(
         self: &Arc<Self>,
         decide: impl FnOnce(&mut State, &Rules, Moment) -> Result<ShareStep, ShareError>,
@@ -345,21 +349,21 @@ impl Queue {
         step: ShareStep,
         rules: &Rules,
     ) -> BoxFuture<'static, Result<(), ShareError>> {
-        // What was said before may still be lost, and the same said again with it: the answer waits
-        // for all that is on its way.
+        // A repeated acknowledgement is a no-op, but the original may still be lost. So the
+        // response waits for all changes in flight.
         match step.is_empty() && self.is_committed(state) {
             true => Box::pin(std::future::ready(Ok(()))),
             false => Box::pin(self.decide(state, step, rules)),
         }
     }
 
-    /// Whether all that was decided is in the log.
+    /// Whether all applied changes are committed.
     fn is_committed(&self, state: &State) -> bool {
         let log = self.place.partition.log();
         log.share_version(&self.place.source.group) == Some(state.version())
     }
 
-    /// Takes over what was decided, and proposes it with what is aside.
+    /// Applies a step and proposes it together with the deferred acknowledgements.
     fn decide(self: &Arc<Self>, state: &mut State, step: ShareStep, rules: &Rules) -> Committed {
         let gives_up = |run: &Run| matches!(run.state, ShareState::Dead { .. });
         let gives_up = step.runs.iter().any(gives_up);
@@ -375,7 +379,7 @@ impl Queue {
         Committed::new(self.clone(), proposal, gives_up, askers)
     }
 
-    /// Has it count from here on, and tells who may want to know.
+    /// Applies a step to the in-memory state and wakes the affected waiters.
     fn take_over(&self, state: &mut State, step: &ShareStep, rules: &Rules) {
         let is_full = |state: &State| state.progress().counts().under_way() >= rules.under_way_max;
         let was_full = is_full(state);
@@ -392,7 +396,7 @@ impl Queue {
         self.offer_from(state, rules);
     }
 
-    /// Has a member come if there is anything for it.
+    /// Wakes a waiting member if records are available.
     fn offer(&self) {
         self.offer_from(&self.state.lock(), &self.rules());
     }
@@ -403,7 +407,7 @@ impl Queue {
         }
     }
 
-    /// Gives up what the log has lost.
+    /// Archives the records below the log start offset.
     fn follow_log(self: &Arc<Self>, state: &mut State) {
         let lost = state.begin_log_at(self.place.partition.log().log_start_offset());
         if !lost.is_empty() {
@@ -412,7 +416,7 @@ impl Queue {
     }
 
     /// # Errors
-    /// When others decide.
+    /// Fails if the share partition is no longer active.
     fn begin_use(&self) -> Result<Rules, ShareError> {
         if !self.is_deciding() {
             return Err(ShareError::Lost);
@@ -421,13 +425,13 @@ impl Queue {
         Ok(self.rules())
     }
 
-    /// When somebody used it last, by the time of this run.
+    /// When the share partition was last used, on the monotonic clock.
     #[cfg(test)]
     pub fn used_ms(&self) -> u64 {
         self.used_ms.load(Ordering::Relaxed)
     }
 
-    /// Where it is, and whose.
+    /// The topic, partition and group.
     pub fn source(&self) -> &Source {
         &self.place.source
     }
@@ -436,19 +440,20 @@ impl Queue {
         self.place.partition.spec().group
     }
 
-    /// Whether this queue decides, as far as this broker knows.
+    /// Whether this instance is the active share partition, as far as this broker knows.
     pub(super) fn is_deciding(&self) -> bool {
         let role = self.place.partition.role();
         let leads = matches!(role, Role::Leader { epoch, .. } if epoch == self.place.epoch);
         leads && !self.over.load(Ordering::Acquire)
     }
 
-    /// The same for one who has found the partition: it may have come back to this broker.
+    /// Whether this instance is active for the given replica. The partition may have left this
+    /// broker and returned as a new replica.
     pub(super) fn decides_for(&self, found: &Found) -> bool {
         Arc::ptr_eq(&self.place.partition, &found.partition) && self.is_deciding()
     }
 
-    /// Throws the queue away. Who waits has to look for the next one.
+    /// Discards the share partition. Waiters must look up its replacement.
     pub(super) fn end(&self) {
         if !self.over.swap(true, Ordering::AcqRel) {
             self.aside.lose();
@@ -458,7 +463,7 @@ impl Queue {
         }
     }
 
-    /// This queue, or the one that decides where this one is only for looking.
+    /// This share partition, or the active one if this is a read-only view.
     async fn decider(self: &Arc<Self>) -> Result<Arc<Queue>, ShareError> {
         if self.is_deciding() {
             return Ok(self.clone());
@@ -479,7 +484,7 @@ impl Queue {
     }
 
     fn unreadable(&self, error: &StorageError, places: &[(i64, i64)]) -> ShareError {
-        tracing::error!("share group: {error}");
+        tracing::error!("cannot read records for a share group: {error}");
         if let (StorageError::Corrupt { .. }, Some((first, _))) = (error, places.first()) {
             self.place.partition.mend(*first);
         }
@@ -497,7 +502,7 @@ impl Queue {
         rules(&self.place)
     }
 
-    /// How long the topic keeps its records from share groups.
+    /// The topic's `message.delay.ms`.
     fn delay_ms(&self) -> i64 {
         let cluster = &self.place.cluster;
         let image = cluster.metadata.load();

@@ -1,8 +1,9 @@
-//! Gives records to a member that waits while they are on their way into the log. So the hand-out is
-//! written together with them, and not a round to the disks later.
+//! Acquires records for a waiting member while their batch is still being replicated. The
+//! acquisition is then written together with the batch, which saves a round of disk syncs.
 //!
-//! Where they will be is as good as certain, no more. So the member is sent what the log has there
-//! once both are committed, and where that is nothing, the offsets are as if nobody had had them.
+//! The batch's offset is only a prediction. So the member receives what the log contains at those
+//! offsets once both are committed. If the log has nothing there, the offsets are released without
+//! counting a delivery.
 
 use super::batches::{Batches, Looking};
 use super::committed::Committed;
@@ -14,7 +15,7 @@ use std::sync::Arc;
 use tidelog_replication::{Partition, Proposal};
 use tidelog_storage::batch::BatchHeader;
 
-/// What a member gets once it is committed.
+/// Records that a member receives once the acquisition is committed.
 pub struct Given {
     pub queue: Arc<Queue>,
     pub ranges: Vec<AcquiredRange>,
@@ -22,7 +23,7 @@ pub struct Given {
 }
 
 impl Shares {
-    /// Proposes a batch of a client, whose `header` it is, and gives it to members who wait.
+    /// Proposes a client's batch, described by `header`, and acquires it for waiting members.
     pub fn produce(
         &self,
         partition: &Partition,
@@ -46,9 +47,10 @@ impl Shares {
 }
 
 impl Queue {
-    /// Gives the first who waits a batch that will be in the log at the offset of its `header`.
+    /// Acquires a batch for the first waiting member. The batch is predicted to land at the base
+    /// offset in `header`.
     pub(in crate::shares) fn give(self: &Arc<Self>, header: &BatchHeader, records: &[u8]) {
-        // Who writes does not use the queue: without members it is given up.
+        // Producing does not count as use, so a share partition without members is still evicted.
         if !self.line.is_awaited() || !self.is_deciding() {
             return;
         }
@@ -96,15 +98,15 @@ impl Queue {
         drop(state);
         turn.come(given);
         drop(hands);
-        // The member's answer waits for these.
+        // The member's response waits for these acknowledgements to be committed.
         turn.waiting.unwritten.iter().for_each(Unwritten::write);
     }
 
-    /// What the log has where records were `given`; `None`, and they are given back, where it has
-    /// none.
+    /// Reads the records that were acquired early. If they are not in the log, releases the offsets
+    /// and returns `None`.
     ///
     /// # Errors
-    /// When it cannot be read, or the partition is led elsewhere.
+    /// Fails if the log cannot be read or this broker no longer leads the partition.
     pub async fn look_up(
         self: &Arc<Self>,
         member: &str,

@@ -1,9 +1,9 @@
-//! Acknowledgements that come with a request for more records: nobody has to know at once that they
-//! are committed. So they are put aside, and written together with what the queue decides next,
-//! mostly a hand-out. That saves an entry of the log for each job.
+//! Defers acknowledgements that arrive with a fetch, because the client does not need their commit
+//! at once. They are written with the share partition's next change, usually an acquisition, which
+//! saves one log entry per job.
 //!
-//! They count from the start. A leader that dies before they are written has them lost, and as their
-//! member was not told anything else, the records come again.
+//! They take effect in memory immediately. If the leader fails before writing them, they are lost.
+//! The member has not received a confirmation, and the records are redelivered.
 
 use super::{Acknowledgement, Queue};
 use crate::shares::ShareError;
@@ -13,29 +13,29 @@ use std::sync::Arc;
 use tidelog_storage::log::{ShareState, ShareStep, ShareVersion};
 use tokio::sync::oneshot;
 
-/// Longest they wait for company.
+/// Maximum time that acknowledgements are deferred.
 const ASIDE_MS: u64 = 20;
 
 pub type Outcome = Result<(), ShareError>;
-/// Who is told what came of it.
+/// Channels that receive the result of the commit.
 pub type Askers = Vec<oneshot::Sender<Outcome>>;
 
-/// What one queue has put aside. Changes only under the lock of the queue's state.
+/// The deferred acknowledgements of one share partition. Modified only under its state lock.
 #[derive(Default)]
 pub struct Aside(Mutex<Kept>);
 
 #[derive(Default)]
 struct Kept {
-    /// How often what was here has been written.
+    /// The number of flushes so far.
     round: u64,
     put: Option<Put>,
 }
 
 struct Put {
-    /// Taken over as one change, which follows this version.
+    /// The acknowledgements as a single change, based on version `follows`.
     step: ShareStep,
     follows: ShareVersion,
-    /// When it is written at the latest, by [`super::Moment::run_ms`].
+    /// The flush deadline, in [`super::Moment::run_ms`].
     until: u64,
     askers: Askers,
 }
@@ -45,12 +45,12 @@ impl Aside {
         self.0.lock().put.is_none()
     }
 
-    /// When something has to be written.
+    /// The flush deadline, or `u64::MAX` if nothing is deferred.
     pub fn until(&self) -> u64 {
         self.0.lock().put.as_ref().map_or(u64::MAX, |put| put.until)
     }
 
-    /// Adds what was decided from `follows`.
+    /// Adds a step that is based on version `follows`.
     fn add(
         &self,
         follows: ShareVersion,
@@ -70,8 +70,8 @@ impl Aside {
         (kept.round, outcome)
     }
 
-    /// Has what is here written with `step`, which was decided from `follows`: gives the change for
-    /// both.
+    /// Takes the deferred acknowledgements and merges them with `step`, which is based on version
+    /// `follows`. Returns the combined change.
     pub fn join(
         &self,
         follows: ShareVersion,
@@ -86,13 +86,13 @@ impl Aside {
         (put.follows, put.step, put.askers)
     }
 
-    /// Nobody will write it any more.
+    /// Drops the deferred acknowledgements, which will never be written.
     pub fn lose(&self) {
         self.0.lock().put = None;
     }
 }
 
-/// An acknowledgement that may still be aside.
+/// An acknowledgement that may still be deferred.
 #[derive(Clone)]
 pub struct Unwritten {
     queue: Arc<Queue>,
@@ -100,7 +100,8 @@ pub struct Unwritten {
 }
 
 impl Unwritten {
-    /// Has it written if nothing else did: somebody is about to wait for it.
+    /// Proposes the acknowledgement unless that has happened already. Called before waiting for its
+    /// commit.
     pub fn write(&self) {
         let queue = &self.queue;
         let mut state = queue.state.lock();
@@ -115,8 +116,9 @@ impl Unwritten {
 }
 
 impl Queue {
-    /// As [`acknowledge`](Queue::acknowledge), but it may be committed only after
-    /// [`Unwritten::write`], or a moment later. What others are to get is written at once.
+    /// Like [`acknowledge`](Queue::acknowledge), but the commit may be deferred until
+    /// [`Unwritten::write`] or a short deadline. Acknowledgements that release or dead-letter
+    /// records are proposed at once.
     pub fn acknowledge_aside(
         self: &Arc<Self>,
         member: &str,

@@ -1,13 +1,13 @@
-//! What a queue is asked for, and what it answers.
+//! The parameter and result types of share partition operations.
 
 use std::sync::Arc;
 use tidelog_storage::log::{GivenUp, Slice, Tally};
 
-/// What a member wants at most.
+/// The limits of a member's fetch.
 #[derive(Debug, Clone, Copy)]
 pub struct Appetite {
     pub records: usize,
-    /// Never more records than that, even where a batch has more.
+    /// Never exceed `records`, even if that splits a batch.
     pub strictly: bool,
     pub bytes: usize,
     /// The response is still empty: one batch is read even if it is larger, and records that must
@@ -15,10 +15,10 @@ pub struct Appetite {
     pub at_least_one: bool,
 }
 
-/// What a member gets.
+/// The records that a member has acquired.
 #[derive(Debug, Default)]
 pub struct Acquired {
-    /// Whole batches. They may have other records, too: only those in `ranges` are the member's.
+    /// Whole batches. They may contain other records: only those in `ranges` are acquired.
     pub records: Vec<Slice>,
     /// In order, without overlaps.
     pub ranges: Vec<AcquiredRange>,
@@ -30,23 +30,23 @@ pub struct Acquired {
 pub struct AcquiredRange {
     pub first: i64,
     pub last: i64,
-    /// This one included.
+    /// The delivery count, including this delivery.
     pub deliveries: u16,
 }
 
-/// What a member says of records that it has.
+/// How a member acknowledges acquired records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AcknowledgeType {
-    /// There is no such record: a marker, or compacted away.
+    /// There is no record at this offset: it is a transaction marker or was compacted away.
     Gap,
     Accept,
     Release,
     Reject,
-    /// It needs more time.
+    /// Extends the acquisition lock.
     Renew,
 }
 
-/// Of `[first, last]`: one type for all, or one for each.
+/// Acknowledges `[first, last]`, with either one type for all offsets or one per offset.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Acknowledgement {
     pub first: i64,
@@ -54,7 +54,7 @@ pub struct Acknowledgement {
     pub types: Vec<AcknowledgeType>,
 }
 
-/// For who asks how a queue is.
+/// A snapshot of a share partition for status reports.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct QueueStatus {
     pub start: i64,
@@ -63,33 +63,32 @@ pub struct QueueStatus {
     pub lag: i64,
     pub in_flight: usize,
     pub tried: usize,
-    /// Given up, and their dead letters are still to be written.
+    /// Records whose dead letters are pending.
     pub dead: usize,
-    /// When the oldest record was written that nobody is done with.
+    /// The timestamp of the oldest unfinished record.
     pub oldest_ms: Option<i64>,
-    /// When the first lock ends.
+    /// When the earliest acquisition lock expires.
     pub lock_end_ms: Option<i64>,
-    /// The first that nobody has had; nor has anybody had those behind it.
+    /// The first offset that has never been acquired. No later offset has been either.
     pub next: i64,
     pub tally: Tally,
-    /// The first of those that are in flight or were tried, in order.
+    /// The first runs of acquired or released records, in offset order.
     pub runs: Vec<QueueRun>,
 }
 
-/// Neighbours in the same state.
+/// Consecutive offsets in the same state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QueueRun {
     pub first: i64,
     pub last: i64,
     pub deliveries: u16,
-    /// Who has them; `None`: they were given back.
+    /// The member that has acquired them, or `None` if they were released.
     pub member: Option<Arc<str>>,
-    /// When their lock ends, or before which they are not handed out again, in milliseconds since
-    /// 1970.
+    /// When their lock or redelivery backoff expires, in milliseconds since the Unix epoch.
     pub until_ms: Option<i64>,
 }
 
-/// A record that was given up, and whose dead letter is to be written.
+/// A rejected or exhausted record whose dead letter is pending.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Dead {
     pub offset: i64,

@@ -1,4 +1,4 @@
-//! Finds in the log what a queue may hand out.
+//! Reads the batches that a share partition can acquire from the log.
 
 use super::state::Found;
 use crate::partitions::read::read_batches;
@@ -7,12 +7,13 @@ use tidelog_storage::batch::{BatchHeader, for_each_record};
 use tidelog_storage::error::StorageError;
 use tidelog_storage::log::{AbortedTransaction, LogRead, PartitionLog, Slice};
 
-/// What a read gives.
+/// The result of a read.
 #[derive(Debug, Default)]
 pub struct Batches {
-    /// In the order of offsets.
+    /// In offset order.
     pub found: Vec<Found>,
-    /// The bytes of each that has a batch: slice, and where in it.
+    /// For each entry of `found` that has a batch: the slice index, and the start and end within
+    /// the slice.
     bytes: Vec<Option<(usize, usize, usize)>>,
     slices: Vec<Slice>,
     size: usize,
@@ -20,22 +21,22 @@ pub struct Batches {
     next: i64,
 }
 
-/// What is read, and for whom.
+/// The group to read for, and the limits of the read.
 #[derive(Debug, Clone, Copy)]
 pub struct Looking<'a> {
     pub group: &'a str,
-    /// Nothing of transactions that are open or were aborted.
+    /// Whether to exclude open and aborted transactions.
     pub committed: bool,
     pub bytes_max: usize,
-    /// One batch even where it is larger.
+    /// Read one batch even if it exceeds the byte limit.
     pub at_least_one: bool,
 }
 
 impl Batches {
-    /// Reads what lies at `places`, as much as may be.
+    /// Reads the offset ranges in `selection`, up to the byte limit.
     ///
     /// # Errors
-    /// When there is nothing else before what cannot be read.
+    /// Fails only if nothing was read before the error.
     pub fn read(
         log: &PartitionLog,
         places: &[(i64, i64)],
@@ -72,7 +73,7 @@ impl Batches {
         Ok(batches)
     }
 
-    /// Takes over what was read from `from` on.
+    /// Adds the result of a read that started at `from`.
     fn add(&mut self, from: i64, read: LogRead, aborted: &[AbortedTransaction], group: &str) {
         let mut next = from;
         for slice in read.slices {
@@ -106,7 +107,7 @@ impl Batches {
         self.next = read.next_offset;
     }
 
-    /// Compaction has taken out what was in `[from, until)`.
+    /// Adds a gap for `[from, until)`, whose records were compacted away.
     fn add_hole(&mut self, from: i64, until: i64) {
         if from < until {
             self.found.push(Found {
@@ -118,7 +119,7 @@ impl Batches {
         }
     }
 
-    /// The bytes of the batches at these places in `found`, neighbours together.
+    /// The bytes of the batches at these indexes of `found`. Adjacent batches share a slice.
     pub fn take(&self, places: &[usize]) -> Vec<Slice> {
         let mut slices = Vec::new();
         let mut taken: Option<(usize, usize, usize)> = None;
@@ -139,10 +140,10 @@ impl Batches {
     }
 }
 
-/// Which of `offsets`, which are in order, have records in the log.
+/// Returns those of the sorted `offsets` that have a record in the log.
 ///
 /// # Errors
-/// When the log cannot be read.
+/// Fails if the log cannot be read.
 pub fn still_there(log: &PartitionLog, offsets: &[i64]) -> Result<Vec<i64>, StorageError> {
     let mut there = Vec::new();
     let mut left = offsets;
@@ -171,7 +172,7 @@ pub fn still_there(log: &PartitionLog, offsets: &[i64]) -> Result<Vec<i64>, Stor
             there.extend_from_slice(here);
             continue;
         }
-        // Compaction has taken some out.
+        // Compaction has removed some of the batch's records.
         let _ = for_each_record(batch, |record| {
             there.extend(
                 here.binary_search(&record.offset)

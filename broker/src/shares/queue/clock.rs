@@ -1,5 +1,5 @@
-//! What happens in a queue by itself: records come, locks and pauses end, and it is given up when
-//! nobody uses it.
+//! The timer task of a share partition. It reacts to new records, expires locks and backoffs, and
+//! evicts the share partition when idle.
 
 use super::Queue;
 use super::state::{Moment, State};
@@ -9,13 +9,13 @@ use std::time::Duration;
 use tidelog_storage::log::ShareStep;
 use tokio::sync::Notify;
 
-/// A queue looks at least so often whether it still decides.
+/// Maximum interval between checks that the share partition is still active.
 const LOOK_MS: u64 = 10_000;
-/// A queue that nobody has used for so long, and in which nothing can happen by itself, is made
-/// anew when somebody needs it.
+/// A share partition that is unused for this long and has no locks or pending dead letters is
+/// evicted. It is rebuilt on demand.
 const IDLE_MS: u64 = 5 * 60_000;
 
-/// Ends with the queue.
+/// Spawns the timer task, which ends with the share partition.
 pub fn start(queue: &Arc<Queue>) {
     tokio::spawn(run(Arc::downgrade(queue), queue.alarm.clone()));
 }
@@ -26,7 +26,7 @@ async fn run(queue: Weak<Queue>, alarm: Arc<Notify>) {
     loop {
         let pause = {
             let Some(queue) = queue.upgrade() else { return };
-            // Before the look, and once for each time that there was something.
+            // Register before checking, and again after each notification.
             if !std::mem::replace(&mut is_told, true) {
                 queue.place.partition.notify_on_change(&news);
             }
@@ -45,7 +45,8 @@ async fn run(queue: Weak<Queue>, alarm: Arc<Notify>) {
 }
 
 impl Queue {
-    /// Ends what is over. Says when to look again, `None` when the queue has ended.
+    /// Handles everything that is due. Returns the time until the next run, or `None` if the share
+    /// partition has been discarded.
     fn look_at_clock(self: &Arc<Self>) -> Option<Duration> {
         if !self.is_deciding() || self.is_idle() {
             self.end();
@@ -73,14 +74,14 @@ impl Queue {
         Some(Duration::from_millis(pause))
     }
 
-    /// Has the clock look earlier where something is due before it does.
+    /// Wakes the timer task if something is due before its next scheduled run.
     pub(super) fn mind_the_time(&self, state: &State, now: Moment) {
         if now.run_ms + self.wakes_in(state, now) < self.wakes_ms.load(Ordering::Relaxed) {
             self.alarm.notify_one();
         }
     }
 
-    /// In how many milliseconds there is something to do.
+    /// Milliseconds until the next deadline.
     fn wakes_in(&self, state: &State, now: Moment) -> u64 {
         let aside = self.aside.until().saturating_sub(now.run_ms);
         aside.min(state.wakes_in(now))
@@ -94,7 +95,7 @@ impl Queue {
     }
 }
 
-/// Somebody may have begun to use it after the clock was read.
+/// `used_ms` may be later than `now_ms` if a request arrived after the clock was read.
 fn is_unused(now_ms: u64, used_ms: u64) -> bool {
     now_ms.saturating_sub(used_ms) >= IDLE_MS
 }

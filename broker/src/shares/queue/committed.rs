@@ -9,15 +9,15 @@ use std::task::{Context, Poll, ready};
 use tidelog_replication::{ProposeError, ShareProposal};
 use tokio::runtime::Handle;
 
-/// Ready when a change is committed, or lost. The queue hears of it also when nobody waits any
-/// more.
+/// Resolves when a change is committed or lost. The share partition learns the result even if the
+/// future is dropped.
 pub struct Committed {
     queue: Arc<Queue>,
-    /// `None` when it is known.
+    /// `None` once the result is known.
     proposal: Option<ShareProposal>,
-    /// There are dead letters to be written then.
+    /// Whether the change creates dead letters.
     gives_up: bool,
-    /// Whose acknowledgements are written with it.
+    /// The requests whose deferred acknowledgements are part of the change.
     askers: Askers,
 }
 
@@ -44,16 +44,16 @@ fn finish(
     askers: Askers,
 ) -> Result<(), ShareError> {
     if committed.is_err() {
-        // What was decided since follows something that is not so.
+        // Later changes are based on a state that was not committed.
         queue.end();
     }
     if gives_up {
-        // Also when it is not known: it may be committed all the same.
+        // Also after an error, because the change may have been committed anyway.
         queue.tell_of_dead();
     }
     let outcome = committed.as_ref().map(|_| ()).map_err(|_| ShareError::Lost);
     for asker in askers {
-        // It may have gone.
+        // The receiver may have been dropped.
         let _ = asker.send(outcome.clone());
     }
     outcome

@@ -1,7 +1,7 @@
-//! Members who wait for records stand in line: what comes is offered to the first, and to the next
-//! when something is left. So a record takes as much work with 200 members as with one.
+//! A FIFO queue of the members that wait for records. New records wake the first member, and the
+//! next one only if records remain. So a record costs as much with 200 members as with one.
 //!
-//! A queue may also [give](super::ahead) something to the first at once.
+//! A share partition may also [acquire records early](super::ahead) for the first member.
 
 use super::ahead::Given;
 use super::{Appetite, Queue, Unwritten};
@@ -13,37 +13,38 @@ use std::sync::{Arc, Weak};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
-/// Who waits, and for what.
+/// A waiting member and its fetch limits.
 pub struct Waiting {
     pub member: Arc<str>,
     pub reach: Reach,
     pub appetite: Appetite,
-    /// To be written before the member gets an answer.
+    /// Deferred acknowledgements to flush before the member gets a response.
     pub unwritten: Vec<Unwritten>,
 }
 
-/// One member's wait, in the lines of all queues that it reads.
+/// One member's wait, shared by the wait queues of all share partitions that it fetches from.
 pub(super) struct Turn {
     pub waiting: Waiting,
     comes: Arc<Notify>,
-    /// [`LOOKS`], [`WAITS`], [`CALLED`] or [`LEFT`].
+    /// [`CHECKING`], [`WAITING`], [`CLAIMED`] or [`TIMED_OUT`].
     state: AtomicU8,
     given: Mutex<Option<Given>>,
 }
 
-/// The member looks at its queues: it may get something there, and is given nothing beside that.
+/// The member is checking its share partitions. It may acquire records there, so nothing is
+/// acquired early for it.
 const LOOKS: u8 = 0;
-/// It does nothing else until it is called.
+/// The member is blocked until it is woken.
 const WAITS: u8 = 1;
-/// By one of the queues; the others go on with who stands behind it.
+/// One share partition has claimed the member. The others skip to the next waiter.
 const CALLED: u8 = 2;
-/// It has waited for long enough.
+/// The wait has timed out.
 const LEFT: u8 = 3;
 
 impl Turn {
-    /// False when another queue has called it, or it has left.
+    /// Returns false if another share partition has claimed the waiter or it has timed out.
     fn claim(&self) -> bool {
-        // In this order, as it may begin to wait in between.
+        // The order matters, because the member may start waiting in between.
         self.change(LOOKS, CALLED) || self.change(WAITS, CALLED)
     }
 
@@ -54,35 +55,35 @@ impl Turn {
         changed.is_ok()
     }
 
-    /// Has the member come, who was claimed.
+    /// Wakes the member, which must have been claimed.
     pub fn come(&self, given: Option<Given>) {
         *self.given.lock() = given;
         self.comes.notify_one();
     }
 }
 
-/// Those who wait for one queue.
+/// The members that wait for one share partition.
 #[derive(Default)]
 pub struct Line(Mutex<VecDeque<Weak<Turn>>>);
 
 impl Line {
     fn join(&self, turn: &Arc<Turn>) {
         let mut line = self.0.lock();
-        // Whoever has left is still there; most have, where there is always something to do.
+        // Prune finished waiters. On a busy share partition, most entries are finished.
         if line.len() >= 16 && line.len().is_power_of_two() {
             line.retain(|turn| turn.strong_count() > 0);
         }
         line.push_back(Arc::downgrade(turn));
     }
 
-    /// Whether there is one who may be given something.
+    /// Whether any member is blocked and so eligible for an early acquisition.
     pub fn is_awaited(&self) -> bool {
         let line = self.0.lock();
         let mut turns = line.iter().filter_map(Weak::upgrade);
         turns.any(|turn| turn.state.load(Ordering::Acquire) == WAITS)
     }
 
-    /// The first who may be given something. It has to [come](Turn::come).
+    /// Claims the first blocked member. The caller must [wake](Turn::come) it.
     pub fn claim(&self) -> Option<Arc<Turn>> {
         let mut line = self.0.lock();
         while line.front().is_some_and(|turn| turn.strong_count() == 0) {
@@ -102,7 +103,7 @@ impl Line {
         }
     }
 
-    /// Calls the first who waits.
+    /// Wakes the first waiter.
     pub fn call(&self) {
         if let Some(turn) = self.next() {
             turn.come(None);
@@ -116,16 +117,17 @@ impl Line {
     }
 }
 
-/// A member's place in the lines of some queues. One that was called, and leaves without having
-/// looked at all of them since, has others called.
+/// A member's registration in several wait queues. If it is dropped after a wake-up without the
+/// member having rechecked all share partitions, the wake-up is passed on.
 pub struct InLine {
     turn: Arc<Turn>,
     queues: Vec<Arc<Queue>>,
 }
 
 impl InLine {
-    /// Joins before the queues are looked at, so that nothing that comes after that is missed. Who
-    /// is `choosy` may not take what is offered: it hears of everything, and keeps nobody waiting.
+    /// Call this before checking the share partitions, so that no later record is missed. A
+    /// `selective` member may decline available records, so it is notified of every change and
+    /// takes no place in the wait queues.
     pub fn join<'a>(
         queues: impl Iterator<Item = &'a Arc<Queue>>,
         waiting: Waiting,
@@ -152,20 +154,21 @@ impl InLine {
         }
     }
 
-    /// Waits until there may be something, until `deadline` at most. Has what a queue has given the
-    /// member; none gives it any more after that.
+    /// Waits until records may be available, or until `deadline`. Returns the early acquisition, if
+    /// any. None is made after this returns.
     pub async fn called(&self, deadline: Instant) -> Option<Given> {
         let comes = &self.turn.comes;
         self.turn.change(LOOKS, WAITS);
         let was_called = timeout_at(deadline, comes.notified()).await.is_ok();
         if !was_called && !self.turn.change(WAITS, LEFT) {
-            // A queue is just about it.
+            // A share partition has claimed the waiter and is about to wake it.
             comes.notified().await;
         }
         self.turn.given.lock().take()
     }
 
-    /// The member has looked at all of them since, and waits again.
+    /// Deregisters without passing the wake-up on, because the member has rechecked all share
+    /// partitions.
     pub fn leave(mut self) {
         self.queues.clear();
     }

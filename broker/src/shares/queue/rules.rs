@@ -1,31 +1,32 @@
-//! What a group's settings say of its queues.
+//! The group settings that govern a share partition.
 
 use crate::config::table::GroupValues;
 
-/// Halving begins at this delivery where there is no limit.
+/// The delivery count at which halving starts if there is no delivery limit.
 const SUSPICIOUS_WITHOUT_LIMIT: u16 = 5;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rules {
-    /// How often a record is handed out; `None`: until somebody is done with it.
+    /// The delivery count limit. `None` means unlimited.
     pub deliveries_max: Option<u16>,
-    /// Records that members have or had, and nobody is done with.
+    /// Maximum number of in-flight records: those that have been acquired at least once and are not
+    /// finished.
     pub under_way_max: u64,
     pub lock_ms: u64,
-    /// Pause after the first try.
+    /// The backoff after the first delivery.
     pub retry_ms: i64,
     pub retry_ms_max: i64,
     pub renews: bool,
-    /// Nothing of transactions that are open or were aborted.
+    /// Whether to exclude open and aborted transactions.
     pub committed: bool,
-    /// What is given up becomes a dead letter.
+    /// Whether rejected and exhausted records become dead letters.
     pub dead_letters: bool,
     /// This broker's [stagger](crate::shares::isolation) of final deliveries.
     pub stagger_ms: i64,
 }
 
 impl Rules {
-    /// `dead_letters`: whether the cluster knows them.
+    /// `dead_letters` says whether the cluster's `share.version` supports dead letters.
     pub fn of(group: &GroupValues, dead_letters: bool, stagger_ms: i64) -> Rules {
         let topic = &group.errors_deadletterqueue_topic_name;
         Rules {
@@ -41,7 +42,7 @@ impl Rules {
         }
     }
 
-    /// Whether a record that was handed out so often is given up when it comes back.
+    /// Whether a record with this delivery count has reached the limit.
     pub fn is_last(&self, deliveries: u16) -> bool {
         self.deliveries_max.is_some_and(|max| deliveries >= max)
     }
@@ -51,7 +52,8 @@ impl Rules {
         delivery > 1 && self.is_last(delivery)
     }
 
-    /// Until when a record waits that comes back after so many deliveries; 0: not at all.
+    /// When a record that is released after `deliveries` deliveries becomes available again. 0
+    /// means immediately.
     pub fn retry_at(&self, deliveries: u16, now_ms: i64) -> i64 {
         if self.retry_ms == 0 {
             return 0;
@@ -61,15 +63,17 @@ impl Rules {
         now_ms.saturating_add(pause.min(self.pause_max()))
     }
 
-    /// No record waits longer after a try.
+    /// The maximum backoff.
     pub fn pause_max(&self) -> i64 {
         self.retry_ms_max.max(self.retry_ms).max(0)
     }
 
-    /// How many records of a batch of `batch` are handed out together when it is for the
-    /// `delivery`-th time; `None`: as many as there are. One bad record may be why all of them came
-    /// back, and must not take its neighbours with it (KAFKA-17541): from half the limit on there
-    /// are half as many each time, and at the last delivery each comes alone.
+    /// How many records of a batch of size `batch` may be acquired together on delivery number
+    /// `delivery`. `None` means no limit.
+    ///
+    /// One poison record may be the reason why all of them were released, and must not exhaust its
+    /// neighbours (KAFKA-17541). So from half the delivery limit on, the count halves with each
+    /// delivery, and the final delivery contains a single record.
     pub fn together(&self, batch: u64, delivery: u16) -> Option<u64> {
         if self.is_final_retry(delivery) {
             return Some(1);

@@ -1,8 +1,8 @@
-//! What a queue decides. Nothing here waits, reads or writes, and the time is what callers say: the
-//! same calls have the same outcome.
+//! The state machine of a share partition. It does no I/O and takes the time as a parameter, so it
+//! is deterministic.
 //!
-//! Each decision gives a [`ShareStep`]. The caller takes it over with [`State::advance`] and has it
-//! replicated, in the same order.
+//! Each operation returns a [`ShareStep`]. The caller applies the steps with [`State::advance`] and
+//! replicates them in the same order.
 
 use super::rules::Rules;
 use super::{AcknowledgeType, Acknowledgement};
@@ -19,51 +19,52 @@ mod tests;
 
 pub use hand_out::{Found, Wants};
 
-/// Now, by two clocks.
+/// The current time on the monotonic clock and the wall clock.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Moment {
-    /// Since some moment of this process: what locks and pauses end by.
+    /// Monotonic time since an arbitrary instant in this process. Locks and backoffs expire by it.
     pub run_ms: u64,
-    /// Since 1970: what tells the next leader when a pause ends. It may be set back or forward.
+    /// Time since the Unix epoch, which tells the next leader when a backoff ends. It may jump in
+    /// either direction.
     pub wall_ms: i64,
 }
 
-/// A group's progress in a partition, and what only its leader knows of it.
+/// A group's replicated progress in a partition, plus the state that only the leader keeps.
 #[derive(Debug)]
 pub struct State {
     progress: ShareProgress,
-    /// Until when members have their records.
+    /// The expiry of each acquisition lock.
     locks: Spans<u64>,
-    /// No lock ends before.
+    /// A lower bound on the earliest lock expiry.
     locks_end: u64,
-    /// What was given back and may be handed out again: how often it was handed out.
+    /// Released records that are available for redelivery, with their delivery count.
     ready: Spans<u16>,
-    /// What was given back and has to wait: until when.
+    /// Released records in backoff, with its end.
     pausing: Spans<u64>,
-    /// No pause ends before.
+    /// A lower bound on the earliest backoff end.
     pauses_end: u64,
     /// Records whose latest finished delivery ended without an acknowledgement.
     abandoned: Spans<()>,
-    /// Everything before it that was not done with is lost: the log begins there, or further on.
+    /// A lower bound on the log start offset. Unfinished records below it are lost.
     log_start: i64,
     delay: Delay,
-    /// Until when the first new batch waits, as the topic delays its records.
+    /// When the first new batch becomes due, if the topic delays its records.
     delayed: Option<i64>,
 }
 
-/// What is to be done with records that a member has.
+/// The effect of a member's acknowledgements.
 #[derive(Debug, Default)]
 pub struct Answer {
     pub step: ShareStep,
-    /// Offsets whose locks begin anew.
+    /// The offset ranges whose locks are renewed.
     pub renewed: Vec<(i64, i64)>,
 }
 
 impl State {
-    /// Goes on from what is replicated. Who has records has them for a lock's full time.
+    /// Resumes from the replicated progress. Acquired records get a full lock duration.
     pub fn new(progress: ShareProgress, rules: &Rules, now: Moment) -> State {
         let mut state = State {
-            // Not where the group begins: records from before that may be offered again.
+            // Not the group's start offset, because earlier records may be redelivered.
             log_start: 0,
             progress: ShareProgress::default(),
             locks: Spans::default(),
@@ -90,13 +91,13 @@ impl State {
         self.progress.version
     }
 
-    /// Takes over what was decided `now`.
+    /// Applies a step as a new change.
     pub fn advance(&mut self, step: &ShareStep, rules: &Rules, now: Moment) {
         self.progress.begin_change();
         self.amend(step, rules, now);
     }
 
-    /// The same for what is replicated as one change with the last.
+    /// Applies a step that is replicated as part of the previous change.
     pub fn amend(&mut self, step: &ShareStep, rules: &Rules, now: Moment) {
         for run in &step.runs {
             self.note(run, rules, now);
@@ -122,7 +123,8 @@ impl State {
                 not_before_ms: 0,
             } => ready = Some(deliveries),
             ShareState::Tried { not_before_ms, .. } => {
-                // Another leader's clock may have said so, or this one's before it was set.
+                // The time may come from another leader's clock, or from this one before it was
+                // adjusted.
                 let left = not_before_ms.saturating_sub(now.wall_ms);
                 let pause_max = rules.pause_max().saturating_add(rules.stagger_ms);
                 let pause_end = now.run_ms + left.clamp(0, pause_max) as u64;
@@ -136,8 +138,7 @@ impl State {
         self.pausing.set(run.first, run.last, pause);
     }
 
-    /// Offers what has waited for long enough. True where there is something to hand out that was
-    /// not before.
+    /// Makes records available whose backoff or delay has expired. Returns whether there were any.
     pub fn end_pauses(&mut self, now: Moment) -> bool {
         let was_delayed = self.delayed.take_if(|until| *until <= now.wall_ms);
         if self.pauses_end > now.run_ms {
@@ -163,14 +164,14 @@ impl State {
         was_delayed.is_some() || !over.is_empty()
     }
 
-    /// Whether there may be something to hand out, where the log ends at `log_end`.
+    /// Whether records may be available, given the log end offset.
     pub fn has_some(&self, log_end: i64, rules: &Rules) -> bool {
         let is_full = self.progress.counts().under_way() >= rules.under_way_max;
         let has_new = self.progress.new_from() < log_end && self.delayed.is_none() && !is_full;
         !self.ready.is_empty() || has_new
     }
 
-    /// In how many milliseconds something may happen by itself.
+    /// Milliseconds until the next lock, backoff or delay expires.
     pub fn wakes_in(&self, now: Moment) -> u64 {
         let delayed = self.delayed.unwrap_or(i64::MAX);
         let delayed = delayed.saturating_sub(now.wall_ms).max(0) as u64;
@@ -178,7 +179,7 @@ impl State {
         delayed.min(by_itself.saturating_sub(now.run_ms))
     }
 
-    /// Takes note of where the log begins. What it has lost is nobody's any more; dead letters are
+    /// Advances the log start offset and archives the records below it. Pending dead letters are
     /// still written.
     pub fn begin_log_at(&mut self, log_start: i64) -> ShareStep {
         let mut draft = Draft::default();
@@ -204,10 +205,12 @@ impl State {
         draft.0
     }
 
-    /// What a member says of its records: all of it, or nothing.
+    /// Validates a member's acknowledgements and computes their effect. They succeed or fail
+    /// together.
     ///
     /// # Errors
-    /// When it does not have them, may not renew, or does not say what it means.
+    /// Fails if the member has not acquired the records, renewal is disabled, or an acknowledgement
+    /// is malformed.
     pub fn acknowledge(
         &self,
         member: &str,
@@ -222,10 +225,11 @@ impl State {
             one.check(next)?;
             next = one.last.saturating_add(1);
             if one.last >= self.progress.new_from() {
-                let message = format!("nobody has had offset {}", one.last);
+                let message = format!("offset {} has never been acquired", one.last);
                 return Err(ShareError::InvalidRequest(message));
             }
-            // What all are done with may be said again, and nobody has what the log has lost.
+            // Acknowledgements below the start offset may be repeated, and records deleted from the
+            // log have no owner.
             let done_below = self.log_start.max(self.progress.start);
             let mut at = one.first.max(done_below.min(next));
             for (first, last, state) in self.progress.within(at, one.last) {
@@ -245,14 +249,14 @@ impl State {
                     } else if rules.renews {
                         answer.renewed.push(range);
                     } else {
-                        let message = "the group's members may not renew their locks";
+                        let message = "lock renewal is disabled for this group";
                         return Err(ShareError::InvalidState(message.to_owned()));
                     }
                 }
                 at = last + 1;
             }
             if at <= one.last {
-                let message = format!("offset {at} is not with member {member}");
+                let message = format!("offset {at} is not acquired by member {member}");
                 return Err(ShareError::InvalidState(message));
             }
         }
@@ -260,10 +264,10 @@ impl State {
         Ok(answer)
     }
 
-    /// The same, and has locks begin anew that the member renews.
+    /// Like [`acknowledge`](Self::acknowledge), and also renews the requested locks.
     ///
     /// # Errors
-    /// As [`acknowledge`](Self::acknowledge).
+    /// Fails like [`acknowledge`](Self::acknowledge).
     pub fn answer(
         &mut self,
         member: &str,
@@ -279,7 +283,7 @@ impl State {
         Ok(answer.step)
     }
 
-    /// Has locks begin anew.
+    /// Extends acquisition locks to `lock_end`.
     pub fn renew(&mut self, renewed: &[(i64, i64)], lock_end: u64) {
         for (first, last) in renewed {
             self.locks.set(*first, *last, Some(lock_end));
@@ -296,7 +300,8 @@ impl State {
         draft.0
     }
 
-    /// Takes back what `member` was given and did not get, as if nobody had had it.
+    /// Releases offsets that were acquired early for `member` but never delivered, and resets their
+    /// delivery count.
     pub fn take_untried(&self, member: &str, given: &[(i64, i64)]) -> ShareStep {
         let mut draft = Draft::default();
         let untried = ShareState::Tried {
@@ -313,7 +318,7 @@ impl State {
         draft.0
     }
 
-    /// Is done with records whose dead letters are `written`, or never will be.
+    /// Archives records whose dead letters were `written`, or never will be.
     pub fn bury(&self, offsets: &[i64], written: bool) -> ShareStep {
         let mut draft = Draft::default();
         for offset in offsets {
@@ -326,11 +331,11 @@ impl State {
         draft.0
     }
 
-    /// Offers those of `offsets`, which are in order, once more that the group is done with.
+    /// Makes the finished records among the sorted `offsets` available again.
     pub fn offer_again(&self, offsets: &[i64]) -> ShareStep {
         let mut draft = Draft::default();
         let start = self.progress.start;
-        // The log may have lost some since they were looked for.
+        // Some may have been deleted from the log since they were looked up.
         let is_done = |offset: &i64| {
             *offset >= self.log_start && self.progress.state_of(*offset) == ShareState::Done
         };
@@ -338,7 +343,7 @@ impl State {
             deliveries: 0,
             not_before_ms: 0,
         };
-        // Before the start, what lies between them is done with as well.
+        // Below the old start offset, the offsets between them must be marked as finished.
         let mut between = start;
         for (index, offset) in offsets.iter().copied().filter(is_done).enumerate() {
             if index == 0 && offset < start {
@@ -357,18 +362,18 @@ impl State {
         draft.0
     }
 
-    /// When the first lock ends, by [`Moment::run_ms`].
+    /// When the earliest lock expires, in [`Moment::run_ms`].
     pub fn first_lock_end(&self) -> Option<u64> {
         self.locks.iter().map(|(_, _, end)| *end).min()
     }
 
-    /// Until when the record at `offset` is a member's, by the same clock.
+    /// When the lock on `offset` expires, in [`Moment::run_ms`].
     pub fn lock_end(&self, offset: i64) -> Option<u64> {
         let lock = self.locks.within(offset, offset).next();
         lock.map(|(_, _, end)| *end)
     }
 
-    /// Until when it waits after a try.
+    /// When the backoff of `offset` ends, in [`Moment::run_ms`].
     pub fn pause_end(&self, offset: i64) -> Option<u64> {
         let pause = self.pausing.within(offset, offset).next();
         pause.map(|(_, _, end)| *end)
@@ -379,7 +384,7 @@ fn count(first: i64, last: i64) -> u64 {
     (last - first + 1) as u64
 }
 
-/// A step that is being put together, in the order of offsets.
+/// Builds a step in offset order.
 #[derive(Debug, Default)]
 struct Draft(ShareStep);
 
@@ -441,19 +446,20 @@ impl Draft {
 
 impl Acknowledgement {
     /// # Errors
-    /// When it begins before `next`, or its types are not for its offsets.
+    /// Fails if the range starts before `next` or the number of types does not match it.
     fn check(&self, next: i64) -> Result<(), ShareError> {
         let (first, last, types) = (self.first, self.last, self.types.len());
         let offsets = last.checked_sub(first).and_then(|more| more.checked_add(1));
         let one_each = offsets.is_some_and(|offsets| offsets == types as i64);
         if first < next || last < first || !(types == 1 || one_each) {
-            let message = format!("{types} acknowledgements for offsets {first} to {last}");
+            let message =
+                format!("invalid acknowledgement: {types} types for offsets {first} to {last}");
             return Err(ShareError::InvalidRequest(message));
         }
         Ok(())
     }
 
-    /// The parts of `[first, last]` that have one type.
+    /// Splits `[first, last]` into runs of one acknowledgement type.
     fn types_within(
         &self,
         first: i64,

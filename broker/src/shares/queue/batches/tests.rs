@@ -32,8 +32,8 @@ fn append(log: &PartitionLog, bytes: Bytes, origin: BatchOrigin) {
     log.append(&[batch]).expect("appended");
 }
 
-/// Offsets 0 to 2 are plain, 3 to 4 aborted, 5 its marker, 6 to 7 committed, 8 its marker, 9 of an
-/// open transaction, 10 plain.
+/// Offsets 0 to 2 are non-transactional, 3 to 4 aborted with marker 5, 6 to 7 committed with marker
+/// 8, 9 is in an open transaction, and 10 is non-transactional.
 fn log(folder: &tempfile::TempDir) -> PartitionLog {
     let config = LogConfig::default();
     let log = PartitionLog::open(folder.path(), [7; 16], config, None).expect("a log");
@@ -60,7 +60,7 @@ fn read(log: &PartitionLog, places: &[(i64, i64)], looking: Looking<'_>) -> Batc
     Batches::read(log, places, looking).expect("a read")
 }
 
-/// Offsets of what was found, and whether it is for members.
+/// The offset ranges that were found, and whether each is deliverable.
 fn found(batches: &Batches) -> Vec<(i64, i64, bool)> {
     let found = batches.found.iter();
     found
@@ -70,7 +70,7 @@ fn found(batches: &Batches) -> Vec<(i64, i64, bool)> {
 
 #[test]
 fn markers_and_what_was_aborted_are_not_for_members() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let log = log(&folder);
     let all = read(&log, &[(0, 99)], LOOKING);
     let with = |aborted, open: &[(i64, i64, bool)]| {
@@ -93,13 +93,13 @@ fn markers_and_what_was_aborted_are_not_for_members() {
 
 #[test]
 fn only_what_is_asked_for_is_read_and_each_batch_once() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let log = log(&folder);
     let places = [(0, 0), (2, 2), (7, 7), (10, 12)];
     let some = read(&log, &places, LOOKING);
     assert_eq!(found(&some), [(0, 2, true), (6, 7, true), (10, 10, true)]);
 
-    // Neighbours in the file are one slice, and nothing between others comes with them.
+    // Adjacent batches share a slice, and unselected batches between them are left out.
     let all = read(&log, &[(0, 99)], LOOKING);
     let firsts = |places: &[usize]| {
         let slices = all.take(places).into_iter();
@@ -120,7 +120,7 @@ fn only_what_is_asked_for_is_read_and_each_batch_once() {
 
 #[test]
 fn a_read_ends_with_the_bytes_that_there_may_be() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let log = log(&folder);
     let little = |bytes_max, at_least_one| Looking {
         bytes_max,
@@ -142,9 +142,9 @@ fn a_read_ends_with_the_bytes_that_there_may_be() {
 
 #[test]
 fn what_the_log_has_lost_is_not_there() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let log = log(&folder);
     log.set_log_start_offset(2).expect("moved");
     let there = still_there(&log, &[0, 1, 2, 4, 5, 10, 11, 50]);
-    assert_eq!(there.expect("a look"), [2, 4, 10]);
+    assert_eq!(there.expect("a read"), [2, 4, 10]);
 }

@@ -1,4 +1,4 @@
-//! Which records a member gets.
+//! Selects the records that a member acquires.
 
 use super::super::rules::Rules;
 use super::super::{AcquiredRange, Appetite};
@@ -7,43 +7,43 @@ use std::sync::Arc;
 use tidelog_storage::batch::BatchHeader;
 use tidelog_storage::log::{ShareState, ShareStep};
 
-/// Neighbouring offsets as a read has found them.
+/// A range of consecutive offsets found by a read.
 #[derive(Debug, Clone, Copy)]
 pub struct Found {
     pub first: i64,
     pub last: i64,
-    /// A batch whose records are for members; `None`: there is nothing for them.
+    /// The batch header, or `None` if the range has no deliverable records.
     pub batch: Option<BatchHeader>,
 }
 
-/// Whom records are for, and what holds for them.
+/// The member to acquire records for, and the limits that apply.
 #[derive(Debug, Clone, Copy)]
 pub struct Wants<'a> {
     pub member: &'a Arc<str>,
     pub appetite: Appetite,
-    /// How long the topic keeps its records from share groups.
+    /// The topic's `message.delay.ms`.
     pub delay_ms: i64,
     pub log_end: i64,
 }
 
-/// What one member gets.
+/// The result of an acquisition.
 #[derive(Debug, Default)]
 pub struct HandOut {
     pub step: ShareStep,
-    /// In order; each has been handed out equally often.
+    /// In offset order. The records of a range have the same delivery count.
     pub ranges: Vec<AcquiredRange>,
-    /// Places in what was found whose batches have them.
+    /// Indexes of the found ranges whose batches contain the acquired records.
     pub batches: Vec<usize>,
     /// The response must contain no other records.
     pub is_isolated: bool,
 }
 
-/// How much there may be of a hand-out.
+/// The remaining capacity of an acquisition.
 struct Room {
     records: u64,
     strictly: bool,
     taken: u64,
-    /// New records that may come under way.
+    /// How many new records the in-flight limit still allows.
     new: u64,
     /// The response has records of another partition.
     is_shared: bool,
@@ -51,7 +51,7 @@ struct Room {
 }
 
 impl Room {
-    /// How many of `count` neighbours in one batch.
+    /// How many of `count` consecutive records of one batch may be acquired.
     fn for_part(&self, count: u64) -> u64 {
         let left = self.records.saturating_sub(self.taken);
         match self.strictly || left == 0 {
@@ -62,10 +62,10 @@ impl Room {
 }
 
 impl State {
-    /// Where to look for records for somebody who wants `records`, in order: first what was given
-    /// back, then `reach` offsets at least that nobody has had.
+    /// The offset ranges to read for a fetch of `records` records, in order: first released
+    /// records, then at least `read_ahead` offsets that have never been acquired.
     pub fn places(&self, records: usize, reach: usize, rules: &Rules) -> Vec<(i64, i64)> {
-        // Nobody wants more, and offsets stay within bounds.
+        // The cap keeps the offset arithmetic from overflowing. No client requests more.
         let mut left = records.min(i32::MAX as usize) as i64;
         let mut places = Vec::new();
         for (first, last, deliveries) in self.ready.iter() {
@@ -76,7 +76,7 @@ impl State {
                 .together(u64::MAX, deliveries.saturating_add(1))
                 .is_some()
             {
-                // Some of one batch, and nothing else.
+                // An isolated redelivery: part of one batch, and nothing else.
                 if places.is_empty() {
                     places.push((first, first));
                 }
@@ -97,14 +97,14 @@ impl State {
         places
     }
 
-    /// Whether the record at `offset` is what the next member gets, if it comes.
+    /// Whether `offset` is the next record to be acquired once it is appended.
     pub fn is_next(&self, offset: i64, rules: &Rules) -> bool {
         let is_full = self.progress.counts().under_way() >= rules.under_way_max;
         self.progress.new_from() == offset && self.ready.is_empty() && !is_full
     }
 
-    /// Hands out from what was `found`, which is in order and whose neighbours meet where it goes
-    /// past what anybody has had.
+    /// Acquires records from `found`, which must be sorted, and contiguous beyond the offsets that
+    /// were acquired before.
     pub fn hand_out(
         &mut self,
         found: &[Found],
@@ -151,7 +151,7 @@ impl State {
         }
     }
 
-    /// Hands out what was given back of `part`. False where the hand-out ends.
+    /// Acquires the released records of `part`. Returns false if the acquisition must stop.
     fn again(
         &self,
         part: &Found,
@@ -164,7 +164,7 @@ impl State {
             let count = (last - first + 1) as u64;
             let Some(batch) = part.batch else {
                 draft.push((first, last), ShareState::Done);
-                // Nobody was done with those that somebody had.
+                // Records that were delivered but never finished count as lost.
                 draft.0.tally.lost += if *deliveries > 0 { count } else { 0 };
                 continue;
             };
@@ -192,7 +192,8 @@ impl State {
         true
     }
 
-    /// Hands out what nobody has had of `part`. False where the hand-out ends.
+    /// Acquires the records of `part` that have never been acquired. Returns false if the
+    /// acquisition must stop.
     fn first_time(
         &mut self,
         part: &Found,

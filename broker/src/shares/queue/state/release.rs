@@ -51,7 +51,7 @@ impl State {
         draft.0
     }
 
-    /// `rules` is called only if a record was abandoned, because every fetch asks.
+    /// `config` is called only if a record was abandoned, because this runs on every fetch.
     pub fn suspects(&self, member: &str, rules: impl FnOnce() -> Rules) -> Suspects {
         if self.abandoned.is_empty() {
             return Suspects::None;
@@ -74,7 +74,7 @@ impl State {
         each.max().unwrap_or(Suspects::None)
     }
 
-    /// The locks whose holder and end match, in offset order.
+    /// The locks whose holder and expiry match, in offset order.
     fn locks_where(&self, matches: impl Fn(&str, u64) -> bool) -> Vec<Lock> {
         let mut locks = Vec::new();
         for (first, last, end) in self.locks.iter() {
