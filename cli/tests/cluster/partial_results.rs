@@ -1,4 +1,4 @@
-//! The console and the command line never present partial knowledge as complete.
+//! The console and the CLI never present partial results as complete.
 
 use super::RECOVERY_LIMIT;
 use super::operator_commands::{json, refused};
@@ -19,7 +19,7 @@ async fn one_broker() -> Result<Cluster> {
     .await
 }
 
-/// Reloads a page until it has all `parts`, and returns it.
+/// Reloads a page until it contains all `parts`, and returns its text.
 async fn shows(cluster: &Cluster, place: &str, parts: &[&str]) -> Result<String> {
     let mut browser = Browser::new(cluster.broker(1).http);
     wait::until(place, RECOVERY_LIMIT, async || {

@@ -1,5 +1,4 @@
-//! Brokers that change from plain text to TLS while they serve, and metrics that not everybody may
-//! read.
+//! Rolling migration of inter-broker traffic from plaintext to TLS, and password-protected metrics.
 
 use std::fs;
 use std::path::PathBuf;
@@ -20,7 +19,8 @@ pub(super) fn keystore(broker: &Broker) -> PathBuf {
     broker.config_path.with_extension("pem")
 }
 
-/// Settings that a broker has from its next start on, behind those that it began with.
+/// Writes the original settings `base_config` plus TLS settings. They take effect at the broker's
+/// next start.
 pub(super) fn set(
     broker: &Broker,
     plain: &str,
@@ -37,7 +37,7 @@ pub(super) fn set(
         keystore(broker).display(),
         authority.pem()
     );
-    // One of them tells metrics by https only.
+    // Broker 1 serves metrics over HTTPS only.
     let by_https = "http.tls = true\n\
                     http.ssl.keystore.type = 'PEM'\n\
                     http.ssl.keystore.location = ";
@@ -45,17 +45,17 @@ pub(super) fn set(
         1 => format!("{settings}{by_https}'{}'\n", keystore(broker).display()),
         _ => settings,
     };
-    fs::write(&broker.config_path, settings).context("a broker's settings")
+    fs::write(&broker.config_path, settings).context("cannot write the broker configuration")
 }
 
-/// How often a broker's log says something.
+/// Counts the lines of the broker's log that contain `text`.
 fn told(broker: &Broker, words: &str) -> Result<usize> {
     let log = fs::read_to_string(&broker.log_path)?;
     Ok(log.lines().filter(|line| line.contains(words)).count())
 }
 
 pub(super) async fn tells(broker: &Broker, words: &str) -> Result<()> {
-    let what = format!("broker {} tells: {words}", broker.id);
+    let what = format!("broker {} logs: {words}", broker.id);
     wait::until(&what, RECOVERY_LIMIT, async || {
         Ok((told(broker, words)? > 0).then_some(()))
     })
@@ -95,7 +95,7 @@ async fn brokers_change_to_tls_one_by_one_under_load() -> Result<()> {
     Ok(())
 }
 
-/// Broker 3 gets those of somebody else, and is back with its own without a restart.
+/// Broker 3 is given invalid certificates, then recovers without a restart once it has a valid one.
 async fn wrong_certificates_are_told_once(
     cluster: &mut Cluster,
     authority: &Authority,
@@ -132,11 +132,11 @@ async fn wrong_certificates_are_told_once(
     write(cluster, &authority.certify("broker")?)?;
     cluster.broker_mut(BAD).wait_ready(RECOVERY_LIMIT).await?;
     let times = told(cluster.broker(1), of_client)?;
-    ensure!(times <= 2, "told {times} times");
+    ensure!(times <= 2, "logged {times} times");
     Ok(())
 }
 
-/// Status and body, as whoever has these options gets them.
+/// Runs curl with `options`, and returns the HTTP status and body.
 fn curl(options: &[&str]) -> Result<(String, String)> {
     let asked = [
         "--silent",
@@ -147,7 +147,9 @@ fn curl(options: &[&str]) -> Result<(String, String)> {
     ];
     let output = Command::new("curl").args(asked).args(options).output();
     let printed = String::from_utf8(output.context("curl")?.stdout)?;
-    let (body, status) = printed.rsplit_once('\n').context("a status")?;
+    let (body, status) = printed
+        .rsplit_once('\n')
+        .context("no status in the curl output")?;
     Ok((status.to_owned(), body.to_owned()))
 }
 
@@ -155,7 +157,10 @@ fn metrics_take_a_password(cluster: &Cluster, authority: &Authority) -> Result<(
     let (secured, plain) = (cluster.broker(1), cluster.broker(2));
     let authorities = secured.config_path.with_extension("ca.pem");
     fs::write(&authorities, authority.pem())?;
-    let authorities = ["--cacert", authorities.to_str().context("a path")?];
+    let authorities = [
+        "--cacert",
+        authorities.to_str().context("path is not UTF-8")?,
+    ];
     let good = ["--user", "metrics:of metrics"];
     let bad = ["--user", "metrics:of others"];
     let by_https = format!("https://{}/metrics", secured.http);
@@ -174,8 +179,8 @@ fn metrics_take_a_password(cluster: &Cluster, authority: &Authority) -> Result<(
         let has_expiry = body.contains("expiry_timestamp_seconds{listener=\"peer.listener\"}");
         ensure!(has_expiry == (status == "200"), "{body}");
     }
-    // Whether it is well is nobody's secret.
-    let config = secured.config_path.to_str().context("a path")?;
+    // Health checks need no authentication.
+    let config = secured.config_path.to_str().context("path is not UTF-8")?;
     let health = dev::run(&["health", "--ready", "--config", config])?;
     ensure!(health.status.success(), "{health:?}");
     Ok(())

@@ -1,4 +1,4 @@
-//! `tidelog produce`: files as people save them, single records, and runs that end before their
+//! `tidelog produce`: file encodings, single records, and runs that stop before the end of their
 //! input.
 
 use anyhow::{Context, Result, ensure};
@@ -13,16 +13,16 @@ use tidelog_tests::{Cluster, ClusterOptions, cluster, dev, wait};
 use super::RECOVERY_LIMIT;
 use super::operator_commands::{json, refused, run};
 
-/// A command that works, and what it says beside its output.
+/// Runs a command that must succeed with empty stdout, and returns its stderr.
 fn says(at: &str, args: &[&str]) -> Result<String> {
     let output = dev::run(&[args, &["--bootstrap", at]].concat())?;
     let said = String::from_utf8(output.stderr)?;
     ensure!(output.status.success(), "{args:?}: {said}");
-    ensure!(output.stdout.is_empty(), "{args:?} prints");
+    ensure!(output.stdout.is_empty(), "{args:?} wrote to stdout");
     Ok(said)
 }
 
-/// What a topic has, in the order of offsets of each partition.
+/// Returns the records of a topic, sorted by partition and offset.
 fn records(at: &str, topic: &str) -> Result<Vec<Value>> {
     let mut records = json(at, &["consume", topic])?;
     records.sort_by_key(|r| (r["partition"].as_i64(), r["offset"].as_i64()));
@@ -38,7 +38,7 @@ fn create(at: &str, topic: &str, partitions: &str) -> Result<()> {
     run(at, &["topic", "create", topic, "--partitions", partitions]).map(drop)
 }
 
-/// One broker is enough for all of them, and starting it takes longer than each.
+/// The cases share one broker, because starting it takes longer than any of them.
 #[tokio::test(flavor = "multi_thread")]
 async fn records_come_from_files_from_arguments_and_from_consume() -> Result<()> {
     let cluster = Cluster::start_with(ClusterOptions {
@@ -63,7 +63,7 @@ fn files_of_other_editors_are_read(at: &str, folder: &Path) -> Result<()> {
     let file = folder.join("users.txt");
     let units = "\u{feff}ann:1\r\nbjörn:2\r\n\r\n".encode_utf16();
     std::fs::write(&file, units.flat_map(u16::to_le_bytes).collect::<Vec<_>>())?;
-    let path = file.to_str().context("a path")?;
+    let path = file.to_str().context("path is not UTF-8")?;
     let produce = ["produce", "users", "--file", path];
     let said = says(at, &[&produce[..], &["--key-separator", ":"]].concat())?;
     ensure!(said.is_empty(), "{said}");
@@ -83,7 +83,7 @@ fn files_of_other_editors_are_read(at: &str, folder: &Path) -> Result<()> {
 fn after_a_bad_line_nothing_is_written_twice(at: &str, folder: &Path) -> Result<()> {
     create(at, "mended", "3")?;
     let file = folder.join("mended.txt");
-    let path = file.to_str().context("a path")?;
+    let path = file.to_str().context("path is not UTF-8")?;
     let produce = ["produce", "mended", "--key-separator", ":", "--file", path];
     std::fs::write(&file, "a:1\nb:2\nc 3\nd:4")?;
     let said = refused(at, &produce)?;
@@ -101,7 +101,7 @@ fn after_a_bad_line_nothing_is_written_twice(at: &str, folder: &Path) -> Result<
 fn a_refused_line_is_named_and_can_be_made_up_for(at: &str, folder: &Path) -> Result<()> {
     create(at, "mixed", "1")?;
     let file = folder.join("mixed.txt");
-    let path = file.to_str().context("a path")?;
+    let path = file.to_str().context("path is not UTF-8")?;
     let large = "x".repeat(1_100_000);
     std::fs::write(&file, format!("a\nb\n{large}\nd\n"))?;
     let produce = ["produce", "mixed", "--file", path];
@@ -124,7 +124,7 @@ fn a_refused_line_is_named_and_can_be_made_up_for(at: &str, folder: &Path) -> Re
     let read = values(at, "mixed")?;
     ensure!(read == ["a", "b", "d", &large], "{} records", read.len());
 
-    // One that is wrong in itself is told from those that were refused with it.
+    // The invalid record is distinguished from the valid records rejected in the same batch.
     run(
         at,
         &[
@@ -205,7 +205,7 @@ fn the_name_of_a_file_is_likely_a_mistake(at: &str, folder: &Path) -> Result<()>
     create(at, "named", "1")?;
     let file = folder.join("lines.txt");
     std::fs::write(&file, "a\nb\n")?;
-    let path = file.to_str().context("a path")?;
+    let path = file.to_str().context("path is not UTF-8")?;
     let said = says(at, &["produce", "named", path])?;
     ensure!(said.contains(&format!("--file {path} writes")), "{said}");
     let said = says(
@@ -224,7 +224,7 @@ fn a_whole_file_is_one_record(at: &str, folder: &Path) -> Result<()> {
     create(at, "documents", "1")?;
     let file = folder.join("document.txt");
     std::fs::write(&file, "\u{feff}first\r\n\nlast\n")?;
-    let path = file.to_str().context("a path")?;
+    let path = file.to_str().context("path is not UTF-8")?;
     let produce = ["produce", "documents", "--whole", "--file", path];
     says(at, &[&produce[..], &["--key", "k"]].concat())?;
     let read = records(at, "documents")?;
@@ -239,7 +239,7 @@ fn what_consume_prints_is_read_back(at: &str, folder: &Path) -> Result<()> {
     create(at, "copy", "3")?;
     let file = folder.join("binary");
     std::fs::write(&file, b"k\0\xff:\xfe\r\nk:NULL\nNULL:\n\xc3\xa4:b\n")?;
-    let path = file.to_str().context("a path")?;
+    let path = file.to_str().context("path is not UTF-8")?;
     let how = ["--key-separator", ":", "--null", "NULL", "--raw"];
     let headers = ["--header", "h=1", "--timestamp", "5"];
     let original = ["produce", "original", "--file", path];
@@ -258,7 +258,7 @@ fn what_consume_prints_is_read_back(at: &str, folder: &Path) -> Result<()> {
     read.iter_mut().for_each(|r| r["topic"] = json!("original"));
     let expected = records(at, "original")?;
     ensure!(expected.len() == 6, "{expected:?}");
-    ensure!(read == expected, "{read:?}\nis no copy of\n{expected:?}");
+    ensure!(read == expected, "{read:?}\ndiffers from\n{expected:?}");
     Ok(())
 }
 
@@ -271,7 +271,7 @@ async fn an_interrupted_run_says_how_to_go_on(at: &str) -> Result<()> {
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()?;
-        let mut input = process.stdin.take().context("its input")?;
+        let mut input = process.stdin.take().context("stdin is not piped")?;
         input.write_all(b"a\nb\nnot a whole li")?;
         wait::until("two more records", RECOVERY_LIMIT, async || {
             Ok((values(at, "cut")?.len() == written).then_some(()))

@@ -1,4 +1,4 @@
-//! Records go in and come out, unchanged, by a client nobody here wrote.
+//! Records round-trip unchanged through a third-party client.
 
 use anyhow::Result;
 use krafka::consumer::AutoOffsetReset;

@@ -1,5 +1,5 @@
-//! Every API in every version this broker says it serves, decoded by a codec that is not the
-//! broker's own for the answer, and the handshake around it.
+//! The ApiVersions handshake, and every advertised version of every API. Responses are decoded with
+//! a codec other than the broker's own.
 
 mod calls;
 mod configs;
@@ -29,14 +29,14 @@ use tidelog_proto_kafka::ApiVersionsRequest;
 use tidelog_tests::wire::Wire;
 use tidelog_tests::{Cluster, ClusterOptions};
 
-/// The subscription to client metrics that the tested broker has.
+/// Name of the client metrics subscription on the broker under test.
 const SUBSCRIPTION: &str = "slow";
 
 /// Lowest and highest version by API key.
 type Advertised = BTreeMap<i16, (i16, i16)>;
 
-/// The broker that is tested. `KAFKA_PEER=HOST:PORT` puts an Apache Kafka of one broker in its
-/// place: what these tests expect is what Kafka answers.
+/// The broker under test. `KAFKA_PEER=HOST:PORT` substitutes a single-broker Apache Kafka, to
+/// verify that these tests expect what Kafka returns.
 struct Target {
     broker: SocketAddr,
     is_ours: bool,
@@ -54,7 +54,8 @@ impl Target {
         }
         let cluster = Cluster::start_with(ClusterOptions {
             brokers: 1,
-            // As in the configuration that Kafka comes with: a group of one need not wait for more.
+            // As in Kafka's sample configuration: the first member of a group does not wait for
+            // others.
             settings: vec![(
                 "group.initial.rebalance.delay.ms".to_owned(),
                 "0".to_owned(),
@@ -102,7 +103,7 @@ async fn every_api_answers_in_every_version() -> Result<()> {
     let mut failures = Vec::new();
     for (key, (min, max)) in served {
         for version in min..=max {
-            // Kafka has more APIs than we.
+            // Kafka has APIs that Tidelog does not support.
             if !target.is_ours && !table::documented_here(key, version) {
                 continue;
             }
@@ -115,7 +116,7 @@ async fn every_api_answers_in_every_version() -> Result<()> {
             };
             if let Err(error) = called {
                 failures.push(format!("{key} v{version}: {error:#}"));
-                // The broker may have closed the old one.
+                // The broker may have closed the previous connection.
                 wire = Wire::connect(target.broker).await?;
             }
         }
@@ -144,24 +145,24 @@ async fn the_handshake_is_kafkas() -> Result<()> {
         "tables differ by version"
     );
 
-    // A version nobody knows yet: the body is in a format we cannot read, the answer is version 0
-    // and tells which versions of this API are served (KIP-511); then the connection goes on.
+    // For an unknown version the broker cannot parse the body. It responds in version 0 with the
+    // supported versions of this API (KIP-511), and keeps the connection open.
     for version in [6_i16, 99, i16::MAX] {
         let mut body = Vec::new();
         body.extend(18_i16.to_be_bytes());
         body.extend(version.to_be_bytes());
         body.extend(77_i32.to_be_bytes());
-        // No client id, no tags.
+        // Null client ID, no tagged fields.
         body.extend([0xff, 0xff, 0]);
         body.extend([0xff; 9]);
         wire.send_frame(&body).await?;
-        let mut frame = wire.receive_frame().await?.context("an answer")?;
+        let mut frame = wire.receive_frame().await?.context("no response")?;
         let response = Wire::decode::<ApiVersionsRequest>(&mut frame, 0, 77)?;
         ensure!(response.error_code == ResponseError::UnsupportedVersion.code());
         ensure!(advertised(&response) == Advertised::from([(18, tables[0][&18])]));
     }
 
-    // A client name Kafka refuses.
+    // A client software name that Kafka rejects.
     let odd = ApiVersionsRequest {
         client_software_name: StrBytes::from_static_str("-x y-"),
         ..versions_request()
@@ -169,11 +170,14 @@ async fn the_handshake_is_kafkas() -> Result<()> {
     for version in 3..=5 {
         let response = wire.call(&odd, version).await?;
         ensure!(response.error_code == ResponseError::InvalidRequest.code());
-        ensure!(response.api_keys.is_empty(), "no table beside an error");
+        ensure!(
+            response.api_keys.is_empty(),
+            "an error response must list no APIs"
+        );
     }
 
-    // Which broker the client means (KIP-1242): this one, another, one of another cluster, and half
-    // of what says so.
+    // The client names its intended broker (KIP-1242): this broker, another broker, a broker of
+    // another cluster, and only one of the two fields.
     let own = DescribeClusterRequest::default().with_endpoint_type(1);
     let own = wire.call(&own, 1).await?.cluster_id;
     let other = StrBytes::from_static_str("another");
@@ -210,7 +214,7 @@ async fn pipelined_requests_are_answered_in_order() -> Result<()> {
     let mut wire = Wire::connect(target.broker).await?;
     let mut asked = Vec::new();
     for round in 0..ROUNDS {
-        // A fetch that waits for nothing comes before requests that are answered at once.
+        // A fetch that waits until its timeout precedes requests that complete immediately.
         if round % 10 == 0 {
             let (id, body) = wire.encode(&sample.waiting_fetch(200, &[1]), 12)?;
             wire.send_frame(&body).await?;
@@ -225,7 +229,7 @@ async fn pipelined_requests_are_answered_in_order() -> Result<()> {
         asked.push((id, 60));
     }
     for (id, key) in asked {
-        let mut frame = wire.receive_frame().await?.context("an answer")?;
+        let mut frame = wire.receive_frame().await?.context("no response")?;
         match key {
             1 => drop(Wire::decode::<kafka_protocol::messages::FetchRequest>(
                 &mut frame, 12, id,

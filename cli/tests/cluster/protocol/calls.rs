@@ -36,7 +36,7 @@ pub const MISSING: &str = "missing";
 pub const TIMEOUT_MS: i32 = 20_000;
 pub const LEADER_LIMIT: Duration = Duration::from_secs(30);
 
-/// A topic that requests are about.
+/// The topic that the requests target.
 pub struct Sample {
     id: Uuid,
     leader_epoch: i32,
@@ -52,11 +52,11 @@ pub fn code(error: ResponseError) -> i16 {
     error.code()
 }
 
-/// The codes of an answer's entries, compared with what has to come.
+/// Compares the error codes of a response's entries with the expected codes.
 pub fn ensure_codes(got: impl IntoIterator<Item = i16>, expected: &[i16]) -> Result<()> {
     let (mut got, mut expected): (Vec<i16>, _) = (got.into_iter().collect(), expected.to_vec());
     if std::env::var_os("KAFKA_PEER").is_some() {
-        // Kafka answers in the order of a hash table.
+        // Kafka returns entries in hash table order.
         got.sort_unstable();
         expected.sort_unstable();
     }
@@ -67,12 +67,16 @@ pub fn ensure_codes(got: impl IntoIterator<Item = i16>, expected: &[i16]) -> Res
     Ok(())
 }
 
-/// What versions name a topic by that know no names.
+/// Looks up a topic ID, for API versions that do not identify topics by name.
 pub async fn topic_id(wire: &mut Wire, name: &str) -> Result<Uuid> {
     let asked = MetadataRequestTopic::default().with_name(Some(topic_name(name)));
     let request = MetadataRequest::default().with_topics(Some(vec![asked]));
     let response = wire.call(&request, 12).await?;
-    Ok(response.topics.first().context("the topic")?.topic_id)
+    Ok(response
+        .topics
+        .first()
+        .context("topic missing from the response")?
+        .topic_id)
 }
 
 impl Sample {
@@ -84,7 +88,11 @@ impl Sample {
         let request = MetadataRequest::default().with_topics(Some(vec![asked]));
         let topic = wait::until("leaders", LEADER_LIMIT, async || {
             let response = wire.call(&request, 12).await?;
-            let topic = response.topics.into_iter().next().context("the topic")?;
+            let topic = response
+                .topics
+                .into_iter()
+                .next()
+                .context("topic missing from the response")?;
             let led =
                 topic.partitions.len() == 2 && topic.partitions.iter().all(|p| p.leader_id.0 >= 0);
             Ok((led && topic.error_code == 0).then_some(topic))
@@ -95,7 +103,7 @@ impl Sample {
             leader_epoch: topic.partitions[0].leader_epoch,
             produced: 0,
         };
-        // A leader that has just been elected may not serve yet.
+        // A newly elected leader may not serve requests yet.
         let request = sample.waiting_fetch(0, &[0, 1]);
         wait::until("partitions served", LEADER_LIMIT, async || {
             let response = wire.call(&request, 12).await?;
@@ -107,7 +115,7 @@ impl Sample {
         Ok(sample)
     }
 
-    /// Sends the request of `api` and judges the answer.
+    /// Sends the request for `api` and checks the response.
     pub async fn call(&mut self, wire: &mut Wire, api: ApiKey, version: i16) -> Result<()> {
         match api {
             ApiKey::Produce => self.produce(wire, version).await,
@@ -197,10 +205,10 @@ impl Sample {
         )?;
         let stored = partitions()
             .find(|p| p.index == 0 && p.error_code == 0)
-            .context("an answer")?;
+            .context("no successful partition in the response")?;
         ensure!(
             stored.base_offset == self.produced,
-            "base offset {} where {} is next",
+            "base offset {}, expected {}",
             stored.base_offset,
             self.produced
         );
@@ -247,7 +255,7 @@ impl Sample {
         }]
     }
 
-    /// A fetch of partitions from the end on, which waits where they are empty.
+    /// Builds a fetch of `partitions` from offset 0, which waits if they are empty.
     pub fn waiting_fetch(&self, wait_ms: i32, partitions: &[i32]) -> FetchRequest {
         let asked: Vec<_> = partitions.iter().map(|p| (*p, 0, -1)).collect();
         FetchRequest::default()
@@ -302,7 +310,9 @@ impl Sample {
         let response = wire.call(&request, version).await?;
         let partitions = || response.responses.iter().flat_map(|t| &t.partitions);
         ensure_codes(partitions().map(|p| p.error_code), &codes)?;
-        let first = partitions().next().context("an answer")?;
+        let first = partitions()
+            .next()
+            .context("no partition in the response")?;
         ensure!(first.high_watermark == self.produced && first.last_stable_offset == self.produced);
         ensure!(first.preferred_read_replica == -1);
         let records = first.records.as_ref().context("records")?;
@@ -315,7 +325,7 @@ impl Sample {
     }
 
     async fn list_offsets(&self, wire: &mut Wire, version: i16) -> Result<()> {
-        // Special timestamps and the version each came with.
+        // Special timestamps, each with the version that introduced it.
         const SPECIAL: [(i64, i16); 6] = [(-1, 1), (-2, 1), (-3, 7), (-4, 8), (-5, 9), (-6, 11)];
         for (timestamp, since) in SPECIAL.into_iter().chain([(0, 1), (i64::MAX, 1), (-7, 99)]) {
             let partition = |index| {
@@ -353,7 +363,7 @@ impl Sample {
                 _ if first != 0 => -1,
                 -1 => self.produced,
                 -2 | -4 | 0 => 0,
-                // All records have the same timestamp: the first of them.
+                // All records have the same timestamp, so the first one is returned.
                 -3 => 0,
                 _ => -1,
             };
@@ -372,7 +382,7 @@ impl Sample {
 
     async fn metadata(&self, wire: &mut Wire, version: i16) -> Result<()> {
         let named = |name: &str| MetadataRequestTopic::default().with_name(Some(topic_name(name)));
-        // What is named twice is described once.
+        // A topic that is requested twice is described once.
         let mut asked = vec![named(TOPIC), named("not/a topic"), named(TOPIC)];
         let mut codes = vec![0, code(ResponseError::InvalidTopicException)];
         if version >= 4 {
@@ -387,13 +397,13 @@ impl Sample {
             };
             let unknown = Uuid::from_u128(5);
             asked.extend([by_id(self.id), by_id(unknown)]);
-            // As Java's client asks when the broker resolves its pattern.
+            // The Java client sends this form when the broker resolves its subscription pattern.
             let nameless = |id| by_id(id).with_name(Some(topic_name("")));
             asked.extend([nameless(self.id), nameless(unknown)]);
             codes.extend([0, code(ResponseError::UnknownTopicId)].repeat(2));
         }
         if matches!(version, 10 | 11) {
-            // These have the field, but cannot look topics up by it.
+            // These versions have the topic ID field, but do not support lookup by ID.
             let by_id = named("").with_topic_id(self.id);
             let request = MetadataRequest::default().with_topics(Some(vec![named(TOPIC), by_id]));
             let response = wire.call(&request, version).await?;
@@ -411,11 +421,12 @@ impl Sample {
         ensure!((version >= 10) == (topic.topic_id == self.id));
         ensure!((version >= 2) == response.cluster_id.is_some());
         if version >= 12 {
-            // Java's client does not take a null for what it asked by an empty name.
+            // The Java client does not accept a null name for a topic that it requested with an
+            // empty name.
             let last = response.topics.last().and_then(|t| t.name.as_ref());
             ensure!(last.is_some_and(|name| name.is_empty()), "{last:?}");
         }
-        // All topics: null, or the empty list of version 0.
+        // All topics are requested with null, or with an empty list in version 0.
         let all = (version == 0).then(Vec::new);
         let response = wire
             .call(&request.clone().with_topics(all), version)
@@ -445,7 +456,7 @@ impl Sample {
                 .with_name(topic_name(name))
                 .with_partitions(partitions)
         };
-        // Partition 1 is empty: its start may move to 0 only, and partition 0 stays as it is.
+        // Partition 1 is empty, so its log start offset can only be 0. Partition 0 is unchanged.
         let request = DeleteRecordsRequest::default()
             .with_timeout_ms(TIMEOUT_MS)
             .with_topics(vec![
@@ -524,7 +535,7 @@ impl Sample {
             ],
         )?;
         ensure!(all[0].end_offset == self.produced && all[0].leader_epoch == epoch);
-        // Neither an epoch to come nor none at all has an end.
+        // Neither a future epoch nor an undefined epoch has an end offset.
         for endless in [all[1], all[5]] {
             ensure!(endless.end_offset == -1 && endless.leader_epoch == -1);
         }
@@ -542,7 +553,9 @@ impl Sample {
             &[code(ResponseError::UnknownTopicOrPartition), 0],
         )?;
         ensure!(response.topics[1].topic_id == self.id);
-        let cursor = response.next_cursor.context("a second page")?;
+        let cursor = response
+            .next_cursor
+            .context("no cursor for a second page")?;
         ensure!(cursor.topic_name.as_str() == TOPIC && cursor.partition_index == 1);
         let request = request.with_cursor(Some(
             Cursor::default()
@@ -594,7 +607,7 @@ async fn describe_log_dirs(wire: &mut Wire, version: i16) -> Result<()> {
         ensure!(dir.error_code == 0 && !dir.is_cordoned);
         ensure!(version < 4 || (dir.total_bytes > 0 && dir.usable_bytes > 0));
         let described = dir.topics.iter().find(|t| t.name.as_str() == TOPIC);
-        let described = described.context("the topic")?;
+        let described = described.context("topic missing from the response")?;
         ensure!(described.partitions.len() == if all { 2 } else { 1 });
         ensure!(described.partitions[0].partition_size > 0);
     }
@@ -612,7 +625,7 @@ async fn elect_leaders(wire: &mut Wire, version: i16) -> Result<()> {
         .with_topic_partitions(Some(vec![asked(TOPIC, &[0, 9]), asked(MISSING, &[0])]));
     let not_needed = code(ResponseError::ElectionNotNeeded);
     let unknown = code(ResponseError::UnknownTopicOrPartition);
-    // 0 is preferred, 1 is unclean; version 0 knows only the first.
+    // Election type 0 is preferred and 1 is unclean. Version 0 supports only preferred elections.
     for kind in 0..=i8::from(version >= 1) {
         let request = request.clone().with_election_type(kind);
         let response = wire.call(&request, version).await?;
@@ -623,7 +636,7 @@ async fn elect_leaders(wire: &mut Wire, version: i16) -> Result<()> {
         codes.sort_unstable();
         ensure_codes(codes, &[unknown, unknown, not_needed])?;
     }
-    // All partitions: those that need nothing are left out.
+    // When all partitions are requested, those that need no election are omitted.
     let all = request.with_topic_partitions(None);
     let response = wire.call(&all, version).await?;
     ensure!(response.error_code == 0 && response.replica_election_results.is_empty());

@@ -1,4 +1,4 @@
-//! Settings of topics and brokers, read and changed.
+//! Describing and altering topic and broker configs.
 
 use anyhow::{Context, Result, ensure};
 use kafka_protocol::error::ResponseError;
@@ -45,12 +45,15 @@ pub async fn describe_configs(wire: &mut Wire, version: i16) -> Result<()> {
             code(ResponseError::InvalidRequest),
         ],
     )?;
-    let segment = response.results[0].configs.first().context("a config")?;
+    let segment = response.results[0]
+        .configs
+        .first()
+        .context("no config in the response")?;
     ensure!(segment.value.as_deref() == Some("1073741824") && segment.config_source == 5);
     ensure!(!segment.synonyms.is_empty(), "no synonyms");
     ensure!(segment.synonyms[0].name.as_str() == "log.segment.bytes");
     ensure!((version >= 3) == (segment.config_type == 3));
-    // The codec gives an absent text as an empty one.
+    // The codec decodes an absent string as an empty one.
     let documented = segment
         .documentation
         .as_deref()

@@ -1,4 +1,4 @@
-//! The requests of consumer groups (KIP-848), in every version, and of groups' configs.
+//! Consumer group requests (KIP-848) in every version, and group config requests.
 
 use anyhow::{Context, Result, ensure};
 use kafka_protocol::error::ResponseError;
@@ -17,7 +17,7 @@ const RESOURCE_TOPIC: i8 = 2;
 const RESOURCE_BROKER: i8 = 4;
 const RESOURCE_GROUP: i8 = 32;
 
-/// Whether `api` is one of these; if so, it is sent and judged.
+/// Sends the request for `api` and checks the response. Passes other APIs on to `share_groups`.
 pub async fn call(wire: &mut Wire, api: ApiKey, version: i16) -> Result<()> {
     match api {
         ApiKey::ConsumerGroupHeartbeat => heartbeat(wire, version).await,
@@ -39,7 +39,7 @@ fn joining(group: &str, member: &str) -> ConsumerGroupHeartbeatRequest {
 async fn heartbeat(wire: &mut Wire, version: i16) -> Result<()> {
     let group = format!("next-{version}");
     coordinator_serves(wire, &group).await?;
-    // Before version 1 the coordinator makes the member id.
+    // Before version 1 the coordinator generates the member ID.
     let id = if version == 0 { "" } else { "me" };
     let joined = wire.call(&joining(&group, id), version).await?;
     ensure_codes([joined.error_code], &[0])?;
@@ -59,7 +59,10 @@ async fn heartbeat(wire: &mut Wire, version: i16) -> Result<()> {
         .with_topic_partitions(Some(vec![held]));
     let beat = wire.call(&still, version).await?;
     ensure_codes([beat.error_code], &[0])?;
-    ensure!(beat.assignment.is_none(), "nothing has changed");
+    ensure!(
+        beat.assignment.is_none(),
+        "an unchanged assignment must be omitted"
+    );
 
     let mut refused = vec![
         (
@@ -93,7 +96,7 @@ async fn heartbeat(wire: &mut Wire, version: i16) -> Result<()> {
         ensure!(answer.error_message.is_some());
     }
     if version >= 1 {
-        // A pattern that names the same topic, and nothing by name.
+        // Subscribes to the same topic by regex only.
         let pattern = joining(&group, "you")
             .with_subscribed_topic_names(Some(Vec::new()))
             .with_subscribed_topic_regex(Some(text(format!(r"\Q{TOPIC}\E"))));
@@ -160,7 +163,7 @@ async fn list_config_resources(wire: &mut Wire, version: i16) -> Result<()> {
     }
     if version == 0 {
         let listed = wire.call(&ListConfigResourcesRequest::default(), 0).await?;
-        // Only subscriptions to client metrics are listed, and no group.
+        // Version 0 lists only client metrics subscriptions, not groups.
         let mut names = listed.config_resources.iter().map(|r| &*r.resource_name);
         ensure!(listed.error_code == 0 && names.all(|name| name == super::SUBSCRIPTION));
         return Ok(());

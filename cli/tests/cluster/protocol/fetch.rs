@@ -1,4 +1,4 @@
-//! Fetch beyond one request: sessions, long polls, size limits, and replicas in the client's rack.
+//! Fetch sessions, long polling, size limits and rack-aware fetching from followers.
 
 use std::time::{Duration, Instant};
 
@@ -22,7 +22,7 @@ use crate::RECOVERY_LIMIT;
 
 const VALUE: &[u8] = b"a record of some bytes";
 
-/// A topic as fetches and produces name it.
+/// A topic as identified in Fetch and Produce requests.
 struct Topic {
     name: &'static str,
     id: Uuid,
@@ -41,7 +41,7 @@ impl Topic {
     ) -> Result<Self> {
         let id = create_topic_with(wire, name, partitions, settings).await?;
         let topic = Self { name, id };
-        // Its leaders serve.
+        // Wait until the leaders serve requests.
         let all: Vec<_> = (0..partitions).map(|p| (p, 0)).collect();
         wait::until("leaders", RECOVERY_LIMIT, async || {
             let request = topic.fetch(12, &all).with_max_wait_ms(0);
@@ -52,7 +52,7 @@ impl Topic {
         Ok(topic)
     }
 
-    /// A fetch without a session from these offsets of these partitions.
+    /// Builds a sessionless fetch from the given (partition, offset) pairs.
     fn fetch(&self, version: i16, from: &[(i32, i64)]) -> FetchRequest {
         let partitions = from
             .iter()
@@ -124,7 +124,7 @@ fn codes(response: &FetchResponse) -> Vec<i16> {
         .collect()
 }
 
-/// Partitions in the answer, with the bytes of their records.
+/// Returns the partitions in the response, each with the size of its records in bytes.
 fn told(response: &FetchResponse) -> Vec<(i32, usize)> {
     let topics = response.responses.iter();
     topics
@@ -234,12 +234,12 @@ async fn a_long_poll_ends_with_enough_bytes_from_all_its_partitions() -> Result<
     wire.send_frame(&body).await?;
     topic.produce(&mut producer, 0, 1).await?;
     topic.produce(&mut producer, 1, 1).await?;
-    let mut frame = wire.receive_frame().await?.context("an answer")?;
+    let mut frame = wire.receive_frame().await?.context("no response")?;
     let response = Wire::decode::<FetchRequest>(&mut frame, 18, correlation_id)?;
     ensure!(told(&response) == [(0, batch), (1, batch)], "{response:?}");
     ensure!(began.elapsed() < Duration::from_millis(WAIT_MS as u64));
 
-    // So much that what comes is counted before it is read.
+    // A `min_bytes` large enough that the broker counts incoming bytes before it reads them.
     let large = vec![7; 50_000];
     let from = [(0, 1), (1, 1)];
     let poll = topic.fetch(12, &from).with_max_wait_ms(WAIT_MS);
@@ -249,13 +249,13 @@ async fn a_long_poll_ends_with_enough_bytes_from_all_its_partitions() -> Result<
         let batch = Batch::of(&[&large]);
         topic.produce_batch(&mut producer, n % 2, batch).await?;
     }
-    let mut frame = wire.receive_frame().await?.context("an answer")?;
+    let mut frame = wire.receive_frame().await?.context("no response")?;
     let response = Wire::decode::<FetchRequest>(&mut frame, 12, correlation_id)?;
     let got: usize = told(&response).iter().map(|(_, bytes)| bytes).sum();
     ensure!(got >= 200_000, "{got}");
     ensure!(began.elapsed() < Duration::from_millis(WAIT_MS as u64));
 
-    // Nothing to wait for at all, and an error that must not wait.
+    // Neither a fetch without partitions nor a fetch with an error may wait.
     let began = Instant::now();
     let nothing = topic.fetch(18, &[]).with_max_wait_ms(WAIT_MS);
     ensure!(wire.call(&nothing, 18).await?.responses.is_empty());
@@ -266,8 +266,8 @@ async fn a_long_poll_ends_with_enough_bytes_from_all_its_partitions() -> Result<
     Ok(())
 }
 
-/// Whoever asks for about as much as fits into an answer, to save requests, catches up all the
-/// same.
+/// A consumer whose `min_bytes` is close to the response size limit, to save requests, still
+/// catches up without waiting.
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_waits_for_what_is_there_already() -> Result<()> {
     const WAIT_MS: i32 = 20_000;
@@ -277,13 +277,13 @@ async fn nobody_waits_for_what_is_there_already() -> Result<()> {
     topic.produce(&mut wire, 0, 8).await?;
     let batch = Batch::of(&[VALUE]).encode().len();
     let began = Instant::now();
-    // (least bytes, limit of the answer, of the partition, whole batches)
+    // (min bytes, response limit, partition limit, expected whole batches)
     let mut cases = vec![
         (2 * batch + 5, 1 << 20, 2 * batch + 5, 2),
         (1 << 30, 3 * batch + 5, 1 << 20, 3),
     ];
     if target.is_ours {
-        // Kafka waits, though the partition gives no more.
+        // Kafka waits here, although the partition limit allows no more data.
         cases.push((6 * batch, 1 << 20, 2 * batch + 5, 2));
     }
     for (min, whole, each, expected) in cases {
@@ -295,7 +295,7 @@ async fn nobody_waits_for_what_is_there_already() -> Result<()> {
         ensure!(got / batch == expected, "{min}, {whole}, {each}: {got}");
     }
 
-    // Two segments: nothing comes to the first one any more.
+    // Two segments: the first one can no longer grow.
     let settings = [("segment.bytes", "1048576")];
     let topic = Topic::create_with(&mut wire, "two-segments", 1, &settings).await?;
     for _ in 0..2 {
@@ -329,12 +329,13 @@ async fn size_limits_hold_with_one_batch_at_least() -> Result<()> {
         }
         request
     };
-    // (limit of the answer, of a partition, bytes of each partition)
+    // (response limit, partition limit, expected bytes per partition)
     let cases = [
         (1 << 20, 1 << 20, [4 * batch, 4 * batch]),
         (1 << 20, 2 * batch + 5, [2 * batch, 2 * batch]),
         (5 * batch, 1 << 20, [4 * batch, batch]),
-        // One batch to make progress with, though it is over either limit; never two.
+        // One batch is returned even if it exceeds either limit, to ensure progress. A second one
+        // never is.
         (1, 1, [batch, 0]),
         (1 << 20, 1, [batch, 0]),
         (0, 0, [batch, 0]),
@@ -342,13 +343,11 @@ async fn size_limits_hold_with_one_batch_at_least() -> Result<()> {
     for (whole, each, expected) in cases {
         let response = wire.call(&limited(whole, each), 12).await?;
         let got: Vec<_> = told(&response).iter().map(|(_, bytes)| *bytes).collect();
-        // Kafka cuts a batch that is over the partition's limit; a client drops the piece.
+        // Kafka truncates a batch that exceeds the partition limit, and the client discards the
+        // partial batch.
         let whole_batches: Vec<_> = got.iter().map(|bytes| bytes / batch * batch).collect();
         ensure!(whole_batches == expected, "{whole}, {each}: {got:?}");
-        ensure!(
-            !target.is_ours || got == expected,
-            "a piece of a batch: {got:?}"
-        );
+        ensure!(!target.is_ours || got == expected, "partial batch: {got:?}");
     }
     Ok(())
 }
@@ -363,7 +362,7 @@ async fn a_client_that_knows_another_history_is_told_where_they_part() -> Result
         let response = wire.call(&topic.fetch(12, &[(0, 0)]), 12).await?;
         let records = response.responses[0].partitions[0].records.clone();
         let records = records.context("records")?;
-        // The leader epoch of a batch lies behind its offset and length.
+        // The leader epoch of a batch follows its base offset and length.
         i32::from_be_bytes(records[12..16].try_into()?)
     };
     for version in [12, 15, 18] {
@@ -377,7 +376,7 @@ async fn a_client_that_knows_another_history_is_told_where_they_part() -> Result
         ensure!(partition.error_code == 0 && partition.diverging_epoch.epoch == -1);
         ensure!(partition.records.as_ref().is_some_and(|r| !r.is_empty()));
 
-        // Four records of this epoch where there were three.
+        // The client claims four records in this epoch, but the log has three.
         let longer = wire.call(&fetch(4, epoch), version).await?;
         let partition = &longer.responses[0].partitions[0];
         ensure!(partition.error_code == 0, "v{version}: {longer:?}");
@@ -388,7 +387,7 @@ async fn a_client_that_knows_another_history_is_told_where_they_part() -> Result
     Ok(())
 }
 
-/// Gives each broker a rack of its own name.
+/// Puts each broker in its own rack.
 async fn give_racks(cluster: &mut Cluster) -> Result<()> {
     let seeds: Vec<_> = cluster
         .brokers
@@ -413,7 +412,7 @@ async fn a_replica_in_the_clients_rack_serves_it() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     give_racks(&mut cluster).await?;
     topics::create(&cluster, "racked", 1, 3).await?;
-    let leader = wait::until("a leader that serves", RECOVERY_LIMIT, async || {
+    let leader = wait::until("the leader serves requests", RECOVERY_LIMIT, async || {
         let leader = topics::leader_of(&cluster, "racked", 0).await?;
         let partition = ListOffsetsPartition::default().with_timestamp(-1);
         let asked = ListOffsetsTopic::default()
@@ -425,7 +424,7 @@ async fn a_replica_in_the_clients_rack_serves_it() -> Result<()> {
         Ok((response.topics[0].partitions[0].error_code == 0).then_some(leader))
     })
     .await?;
-    let near = (1..=3).find(|id| *id != leader).context("a follower")?;
+    let near = (1..=3).find(|id| *id != leader).context("no follower")?;
     let mut wire = Wire::connect(cluster.broker(leader).kafka).await?;
     let topic = Topic {
         name: "racked",
@@ -451,7 +450,10 @@ async fn a_replica_in_the_clients_rack_serves_it() -> Result<()> {
         );
         let bytes = partition.records.as_ref().map_or(0, |r| r.len());
         ensure!(bytes == if expected == -1 { 2 * batch } else { 0 });
-        ensure!(began.elapsed() < Duration::from_secs(20), "it waited");
+        ensure!(
+            began.elapsed() < Duration::from_secs(20),
+            "the fetch waited until its timeout"
+        );
     }
 
     let mut follower = Wire::connect(cluster.broker(near).kafka).await?;
@@ -462,7 +464,7 @@ async fn a_replica_in_the_clients_rack_serves_it() -> Result<()> {
         Ok((told(&response) == [(0, 2 * batch)]).then_some(()))
     })
     .await?;
-    // What the leader may have told of already is no reason to start over.
+    // An offset that the leader may already have exposed must not cause an offset reset.
     let beyond = topic.fetch(12, &[(0, 3)]).with_rack_id("rack".into());
     let response = follower.call(&beyond, 12).await?;
     ensure!(codes(&response) == [ResponseError::OffsetNotAvailable.code()]);
@@ -472,12 +474,14 @@ async fn a_replica_in_the_clients_rack_serves_it() -> Result<()> {
     Ok(())
 }
 
-/// kcat and every other reader that stops at the end would take part of a partition for all of it.
+/// Otherwise kcat, and any other consumer that stops at the end, would mistake part of a partition
+/// for all of it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_that_may_be_behind_tells_of_no_end() -> Result<()> {
     const END: i64 = 2;
     let mut cluster = Cluster::start().await?;
-    // Without one of its two replicas it has no leader, and the cluster goes on.
+    // Losing one of its two replicas leaves the partition leaderless while the cluster stays
+    // available.
     topics::create(&cluster, "ends", 1, 2).await?;
     let described = topics::metadata(&cluster, 1, "ends").await?;
     let replicas = &described.topics[0].partitions[0].replica_nodes;
@@ -508,12 +512,13 @@ async fn a_replica_that_may_be_behind_tells_of_no_end() -> Result<()> {
     topic.produce(&mut wire, 0, 2).await?;
     until(&cluster, second, END, (0, END)).await?;
 
-    // Without its leader a follower serves what it has, and no more.
+    // Without a leader, a follower serves only the records that it has.
     cluster.broker_mut(first).kill()?;
     until(&cluster, second, END, refused).await?;
     until(&cluster, second, 0, (0, END)).await?;
 
-    // One that starts has the records in its journal, and does not know that they are committed.
+    // A restarted replica has the records in its journal, but does not know that they are
+    // committed.
     cluster.broker_mut(second).kill()?;
     cluster.restart(first).await?;
     for offset in 0..=END {
