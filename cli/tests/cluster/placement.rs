@@ -39,7 +39,7 @@ async fn new_partitions_avoid_a_dead_broker() -> Result<()> {
     ensure!(on_living, "{one:?}");
 
     // A partition that is assigned to the dead broker gets no leader. The broker must still respond
-    // before the client retries, or the client is told that its own topic exists already.
+    // before the client retries; otherwise the retry fails because the topic already exists.
     let assigned = NewTopic {
         name: "assigned".to_owned(),
         assignments: vec![vec![3]],
