@@ -1,4 +1,4 @@
-//! `tidelog queue`: looking at share groups, taking records, and bringing dead letters back.
+//! `tidelog queue`: inspecting share groups, taking records and redriving dead letters.
 
 use super::RECOVERY_LIMIT;
 use super::operator_commands::{json, refused, run};
@@ -18,7 +18,7 @@ async fn one_broker() -> Result<Cluster> {
     .await
 }
 
-/// A topic with these values, and a queue that begins with the first of them.
+/// Creates a topic with `values`, and a queue that starts at the first of them.
 async fn queue(at: &str, topic: &str, group: &str, values: &[&str]) -> Result<()> {
     run(at, &["topic", "create", topic])?;
     let all = "share.auto.offset.reset=earliest";
@@ -37,7 +37,7 @@ fn lines(text: &str) -> Vec<&str> {
 
 fn described(at: &str, group: &str) -> Result<Value> {
     let mut described = json(at, &["queue", "describe", group])?;
-    described.pop().context("a queue")
+    described.pop().context("no queue in the output")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -65,7 +65,7 @@ async fn queues_are_looked_at_and_taken_from() -> Result<()> {
     ensure!(peeked == "2,3,4,5,", "{peeked}");
     ensure!(
         lines(&take(&["--reject"])?) == ["c"],
-        "it comes before new ones"
+        "a released record is delivered before new records"
     );
     ensure!(lines(&take(&["-n", "3"])?) == ["d", "e", "f"]);
 
@@ -114,7 +114,7 @@ async fn a_queue_is_taken_to_its_end_although_the_broker_pauses() -> Result<()> 
     Ok(())
 }
 
-/// Waits until the topic has so many letters.
+/// Waits until the topic has `count` dead letters.
 async fn letters(at: &str, topic: &str, count: usize) -> Result<()> {
     wait::until("the dead letters are written", RECOVERY_LIMIT, async || {
         let there = json(at, &["consume", topic])?.len();
@@ -156,10 +156,14 @@ async fn dead_letters_come_back_once_and_to_their_queue_only() -> Result<()> {
     );
     let one = ["--topic", "jobs", "--offset", "2", "--execute"];
     ensure!(redrive(&one)?[0]["again"] == 1);
-    ensure!(redrive(&one)?.is_empty(), "it came back twice");
+    ensure!(
+        redrive(&one)?.is_empty(),
+        "the dead letter was redriven twice"
+    );
     ensure!(take(&["-n", "1"])? == BTreeSet::from(["c".to_owned()]));
 
-    // What the topic has lost is written there again: another queue that reads it must not notice.
+    // Records deleted from the topic are redriven as copies, which another queue on the topic must
+    // not receive.
     run(at, &["topic", "delete-records", "jobs", "--before", "2"])?;
     let all = "share.auto.offset.reset=earliest";
     run(at, &["group", "alter", "others", "--set", all])?;
@@ -173,7 +177,7 @@ async fn dead_letters_come_back_once_and_to_their_queue_only() -> Result<()> {
         brought[0]["again"] == 1 && brought[0]["copied"] == 2 && brought[0]["gone"] == 0,
         "{brought:?}"
     );
-    // Behind the copies.
+    // This record follows the copies.
     run(at, &["produce", "jobs", "e"])?;
     let peeked = run(at, &["queue", "peek", "others"])?;
     ensure!(lines(&peeked) == ["e"], "{peeked}");
@@ -212,7 +216,7 @@ async fn what_consumers_put_aside_comes_back_to_its_topic() -> Result<()> {
     )?;
     ensure!(lines(&run(at, &["consume", "orders"])?) == ["order 0", "order 2"]);
 
-    // Where consumers try again by a topic of their own, nobody else gets the record.
+    // If the consumers have a retry topic, the record goes there and no other consumer receives it.
     run(at, &["topic", "create", "orders.retry.1"])?;
     run(at, &[&redrive[..], &["--execute"]].concat())?;
     ensure!(lines(&run(at, &["consume", "orders.retry.1"])?) == ["order 1"]);

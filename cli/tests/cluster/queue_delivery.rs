@@ -1,4 +1,4 @@
-//! Queues deliver every job, promptly, and do not fail one job for another.
+//! Queues deliver every job promptly, and one failing job does not fail others.
 
 use super::RECOVERY_LIMIT;
 use super::operator_commands::json;
@@ -70,7 +70,7 @@ async fn drain(cluster: &Cluster, count: usize) -> Result<()> {
     Ok(())
 }
 
-/// The partition and delivery count of each acquired range, in one response.
+/// Sends one fetch, and returns the partition and delivery count of each acquired range.
 async fn fetch(member: &mut Member, partitions: &[i32], wait_ms: i32) -> Result<Vec<(i32, i16)>> {
     let mut request = member.request(Vec::new());
     request.max_wait_ms = wait_ms;
@@ -107,7 +107,7 @@ async fn restart(
 
 fn describe(cluster: &Cluster, queue: &str) -> Result<serde_json::Value> {
     let mut described = json(&cluster.bootstrap(), &["queue", "describe", queue])?;
-    described.pop().context("a queue")
+    described.pop().context("no queue in the output")
 }
 
 async fn wait_for_metric(cluster: &Cluster, line: &str) -> Result<()> {
@@ -165,11 +165,17 @@ async fn a_job_that_crashes_its_worker_fails_no_job_of_another_partition() -> Re
     let mut crashed = Vec::new();
     while crashed.len() < 5 {
         let (mut worker, acquired) = restart(&cluster, 1, &partitions).await?;
-        let (_, delivery) = *acquired.iter().find(|job| job.0 == 0).context("the job")?;
+        let (_, delivery) = *acquired
+            .iter()
+            .find(|job| job.0 == 0)
+            .context("the job of partition 0 was not delivered")?;
         ensure!(delivery < 3 || acquired.len() == 1, "{acquired:?}");
         if delivery == 5 {
             let more = fetch(&mut worker, &partitions, 0).await?;
-            ensure!(more.is_empty(), "beside the final delivery: {more:?}");
+            ensure!(
+                more.is_empty(),
+                "acquired alongside the final delivery: {more:?}"
+            );
         }
         crashed.push(worker);
     }

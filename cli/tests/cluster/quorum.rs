@@ -1,4 +1,4 @@
-//! DescribeQuorum: what any broker tells of the metadata group.
+//! DescribeQuorum: every broker reports the state of the metadata Raft group.
 
 use anyhow::{Context, Result, ensure};
 use kafka_protocol::error::ResponseError;
@@ -14,7 +14,7 @@ use tidelog_tests::{Cluster, dev, topics, wait};
 
 use super::RECOVERY_LIMIT;
 
-/// A caught-up replica was so a moment ago.
+/// Maximum age of the timestamps of a caught-up replica.
 const FRESH_MS: i64 = 15_000;
 
 async fn ask(
@@ -31,10 +31,14 @@ async fn ask(
     Wire::connect(broker).await?.call(&request, version).await
 }
 
-/// The partition of an answer without an error; none while there is no leader.
+/// Returns the partition of a successful response, or `None` while there is no leader.
 fn described(response: DescribeQuorumResponse) -> Result<Option<Described>> {
     ensure!(response.error_code == 0, "{response:?}");
-    let topic = response.topics.into_iter().next().context("the topic")?;
+    let topic = response
+        .topics
+        .into_iter()
+        .next()
+        .context("topic missing from the response")?;
     let partition = topic.partitions.into_iter().next().context("partition 0")?;
     if partition.error_code == ResponseError::NotLeaderOrFollower.code() {
         return Ok(None);
@@ -90,27 +94,31 @@ async fn every_broker_tells_how_far_the_voters_of_the_metadata_are() -> Result<(
         ensure!(ports == [peer], "{node:?}");
     }
     ensure!(newest.nodes.len() == 3, "{newest:?}");
-    let newest = described(newest)?.context("a leader")?;
+    let newest = described(newest)?.context("no leader")?;
     let known = newest.current_voters.iter();
     ensure!(known.clone().all(|v| !v.replica_directory_id.is_nil()));
     let refused = ask(&cluster, 1, "one", 0).await?;
     let code = refused.topics[0].partitions[0].error_code;
     ensure!(code == ResponseError::UnknownTopicOrPartition.code());
 
-    // A voter that is away falls behind, and the time at which it was caught up stays.
+    // An unreachable voter falls behind, and its last caught-up timestamp stops advancing.
     let away = 1 + newest.leader_id.0 % 3;
     let asked = 1 + away % 3;
     cluster.broker_mut(away).kill()?;
     let killed_ms = now_ms()?;
     topics::create(&cluster, "two", 1, 3).await?;
-    let told = wait::until("a commit without it", RECOVERY_LIMIT, async || {
-        let told = quorum(&cluster, asked).await?;
-        Ok((told.high_watermark > newest.high_watermark).then_some(told))
-    })
+    let told = wait::until(
+        "a commit without the killed voter",
+        RECOVERY_LIMIT,
+        async || {
+            let told = quorum(&cluster, asked).await?;
+            Ok((told.high_watermark > newest.high_watermark).then_some(told))
+        },
+    )
     .await?;
     let voters = told.current_voters.iter();
     let (gone, others): (Vec<_>, Vec<_>) = voters.partition(|v| v.replica_id.0 == away);
-    let gone = gone.first().context("the voter that is away")?;
+    let gone = gone.first().context("the killed voter is not listed")?;
     ensure!(gone.log_end_offset < told.high_watermark, "{told:?}");
     ensure!(gone.last_caught_up_timestamp <= killed_ms, "{told:?}");
     let reached = others

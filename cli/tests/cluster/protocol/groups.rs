@@ -1,4 +1,4 @@
-//! The requests of classic groups and of offsets, in every version.
+//! Classic group and offset requests, in every version.
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
@@ -33,7 +33,7 @@ fn group_id(name: &str) -> GroupId {
     GroupId(text(name))
 }
 
-/// Whether `api` is one of groups; if so, it is sent and judged.
+/// Sends the request for `api` and checks the response. Passes other APIs on to `consumer_groups`.
 pub async fn call(wire: &mut Wire, api: ApiKey, version: i16) -> Result<()> {
     match api {
         ApiKey::FindCoordinator => find_coordinator(wire, version).await,
@@ -51,7 +51,7 @@ pub async fn call(wire: &mut Wire, api: ApiKey, version: i16) -> Result<()> {
     }
 }
 
-/// Waits until the coordinator of a group serves; the first time its topic is made.
+/// Waits until the group's coordinator serves requests. The first call creates the offsets topic.
 pub async fn coordinator_serves(wire: &mut Wire, group: &str) -> Result<()> {
     let find = FindCoordinatorRequest::default().with_coordinator_keys(vec![text(group)]);
     let fetch = OffsetFetchRequest {
@@ -71,7 +71,7 @@ pub async fn coordinator_serves(wire: &mut Wire, group: &str) -> Result<()> {
 
 async fn find_coordinator(wire: &mut Wire, version: i16) -> Result<()> {
     coordinator_serves(wire, "found").await?;
-    // Groups and transactions; other kinds are refused.
+    // The group and transaction key types are accepted, and an unknown type is rejected.
     let kinds: &[(i8, i16)] = match version {
         0 => &[(0, 0)],
         _ => &[(0, 0), (1, 0), (7, 42)],
@@ -200,7 +200,7 @@ async fn sync_group(wire: &mut Wire, version: i16) -> Result<()> {
     let joined = join(wire, &group, 5).await?;
     let mut request = sync_request(&group, &joined);
     if version >= 5 {
-        // The protocol has to be named, and to be the one that was chosen.
+        // The request must name the protocol that the coordinator selected.
         let inconsistent = code(ResponseError::InconsistentGroupProtocol);
         let response = wire.call(&request, version).await?;
         ensure_codes([response.error_code], &[inconsistent])?;
@@ -214,7 +214,7 @@ async fn sync_group(wire: &mut Wire, version: i16) -> Result<()> {
     let response = wire.call(&stale, version).await?;
     let illegal = code(ResponseError::IllegalGeneration);
     ensure_codes([response.error_code], &[illegal])?;
-    // Twice: the second time from the stable group.
+    // The second request finds the group already stable.
     for _ in 0..2 {
         let response = wire.call(&request, version).await?;
         ensure_codes([response.error_code], &[0])?;
@@ -284,10 +284,10 @@ async fn leave_group(wire: &mut Wire, version: i16) -> Result<()> {
     ensure_codes(response.members.iter().map(|m| m.error_code), &[unknown, 0])
 }
 
-/// What a request names a topic by, of which each version writes one.
+/// A topic's name and ID. Each request version serializes only one of them.
 type Named<'a> = (&'a str, Uuid);
 
-/// A topic that is not there.
+/// A topic that does not exist.
 const ABSENT: Named<'static> = (MISSING, Uuid::from_u128(5));
 
 /// Index, offset and metadata of partitions.
@@ -327,7 +327,7 @@ async fn offset_commit(wire: &mut Wire, version: i16) -> Result<()> {
     coordinator_serves(wire, &group).await?;
     let sample = (TOPIC, topic_id(wire, TOPIC).await?);
     let long = "x".repeat(5_000);
-    // As one that is no member.
+    // Commit as a non-member.
     let request = commit_request(
         (&group, -1, ""),
         &[
@@ -351,7 +351,7 @@ async fn offset_commit(wire: &mut Wire, version: i16) -> Result<()> {
         let told = response.topics.iter().any(|t| t.topic_id == id);
         ensure!(told == (version >= 10), "{response:?}");
     }
-    // As a member, of an old generation and of none.
+    // Commit as a member, with a stale generation, as an unknown member, and without a generation.
     let group = format!("commit-member-{version}");
     let joined = stable(wire, &group).await?;
     let illegal = code(ResponseError::IllegalGeneration);
@@ -456,7 +456,7 @@ async fn offset_fetch_of_groups(wire: &mut Wire, group: &str, version: i16) -> R
         told.sort();
         told
     };
-    // A name that no topic has is no error, an id is one.
+    // An unknown topic name is not an error, but an unknown topic ID is.
     let (id, absent_id, absent) = match version {
         10.. => (sample, ABSENT.1, code(ResponseError::UnknownTopicId)),
         _ => (Uuid::nil(), Uuid::nil(), 0),
@@ -519,7 +519,9 @@ async fn describe_groups(wire: &mut Wire, version: i16) -> Result<()> {
     )?;
     let of = |name: &str| {
         let mut groups = response.groups.iter();
-        groups.find(|g| &*g.group_id.0 == name).context("described")
+        groups
+            .find(|g| &*g.group_id.0 == name)
+            .context("group missing from the response")
     };
     let described = of(&group)?;
     ensure!(&*described.group_state == "Stable" && &*described.protocol_type == "consumer");

@@ -1,4 +1,4 @@
-//! The calls of operators: moves of partitions, and how far the metadata group is.
+//! Admin requests: reassignments, the metadata quorum, features, telemetry and ACLs.
 
 use anyhow::{Result, ensure};
 use kafka_protocol::error::ResponseError;
@@ -33,7 +33,7 @@ pub async fn call(wire: &mut Wire, api: ApiKey, version: i16) -> Result<()> {
     }
 }
 
-/// As a Kafka without an authorizer answers: each change is refused by itself.
+/// Expects the behaviour of Kafka without an authorizer: each change is rejected individually.
 async fn acls(wire: &mut Wire, api: ApiKey, version: i16) -> Result<()> {
     const ANY: i8 = 1;
     const ALLOW: i8 = 3;
@@ -172,7 +172,7 @@ async fn describe_quorum(wire: &mut Wire, version: i16) -> Result<()> {
     Ok(())
 }
 
-/// One that is there, one that is not, none.
+/// Covers a known feature, an unknown feature, a downgrade and an empty request.
 async fn update_features(wire: &mut Wire, version: i16) -> Result<()> {
     let update = |name: &str, level| {
         FeatureUpdateKey::default()
@@ -212,7 +212,7 @@ async fn update_features(wire: &mut Wire, version: i16) -> Result<()> {
     Ok(())
 }
 
-/// A client that is new is given an id.
+/// A new client is assigned a client instance ID.
 async fn subscriptions(wire: &mut Wire, version: i16) -> Result<()> {
     let request = GetTelemetrySubscriptionsRequest::default();
     let response = wire.call(&request, version).await?;
@@ -221,7 +221,7 @@ async fn subscriptions(wire: &mut Wire, version: i16) -> Result<()> {
     Ok(())
 }
 
-/// Without an id, and for a subscription that there is not.
+/// Pushes without a client instance ID, then for an unknown subscription.
 async fn push_telemetry(wire: &mut Wire, version: i16) -> Result<()> {
     let request = PushTelemetryRequest::default();
     let response = wire.call(&request, version).await?;
@@ -237,7 +237,7 @@ async fn push_telemetry(wire: &mut Wire, version: i16) -> Result<()> {
     )
 }
 
-/// One that is not there, and the only one there is.
+/// Neither an unknown broker nor the only broker can be unregistered.
 async fn unregister_broker(wire: &mut Wire, version: i16) -> Result<()> {
     for (id, expected) in [
         (77, ResponseError::BrokerIdNotRegistered),

@@ -1,4 +1,4 @@
-//! Logins, users, delegation tokens and quotas, as a broker answers where nobody logs in.
+//! SASL, SCRAM user, delegation token and quota requests on a broker without authentication.
 
 use anyhow::{Result, bail, ensure};
 use kafka_protocol::error::ResponseError;
@@ -29,7 +29,7 @@ pub async fn call(wire: &mut Wire, api: ApiKey, version: i16) -> Result<()> {
     }
 }
 
-/// Who has come in by a listener without logins cannot log in there.
+/// A client cannot authenticate on a listener without SASL.
 async fn login(wire: &mut Wire, api: ApiKey, version: i16) -> Result<()> {
     let told = if api == ApiKey::SaslHandshake {
         let request = SaslHandshakeRequest::default().with_mechanism(text("PLAIN"));
@@ -59,7 +59,7 @@ async fn alter_quotas(wire: &mut Wire, version: i16) -> Result<()> {
         .with_validate_only(true);
     let response = wire.call(&request, version).await?;
     let refused = code(ResponseError::InvalidRequest);
-    // They come in no order.
+    // The order of the entries is unspecified.
     let mut codes: Vec<i16> = response.entries.iter().map(|e| e.error_code).collect();
     codes.sort_unstable();
     ensure_codes(codes, &[0, refused])
@@ -84,7 +84,7 @@ async fn unknown_user(wire: &mut Wire, api: ApiKey, version: i16) -> Result<()> 
     ensure_codes(told, &[code(ResponseError::ResourceNotFound)])
 }
 
-/// Tokens are given to those who have shown who they are.
+/// Delegation tokens require an authenticated principal.
 async fn delegation_token(wire: &mut Wire, api: ApiKey, version: i16) -> Result<()> {
     let told = match api {
         ApiKey::CreateDelegationToken => {
@@ -103,7 +103,7 @@ async fn delegation_token(wire: &mut Wire, api: ApiKey, version: i16) -> Result<
             let request = DescribeDelegationTokenRequest::default().with_owners(None);
             wire.call(&request, version).await?.error_code
         }
-        other => bail!("{other:?} is advertised, and no test sends it"),
+        other => bail!("{other:?} is advertised, but no test sends it"),
     };
     ensure_codes(
         [told],

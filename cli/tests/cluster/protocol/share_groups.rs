@@ -1,4 +1,4 @@
-//! The requests about share groups (KIP-932), in every version.
+//! Share group requests (KIP-932), in every version.
 
 use anyhow::{Context, Result, ensure};
 use kafka_protocol::error::ResponseError;
@@ -18,10 +18,10 @@ use tidelog_tests::wire::Wire;
 use super::calls::{MISSING, TOPIC, code, ensure_codes, text};
 use super::groups::coordinator_serves;
 
-/// First version of DescribeShareGroupOffsets that tells how much is left.
+/// First version of DescribeShareGroupOffsets that reports lag.
 const WITH_LAG: i16 = 1;
 
-/// Whether `api` is one of these; if so, it is sent and judged.
+/// Sends the request for `api` and checks the response. Passes other APIs on to `transactions`.
 pub async fn call(wire: &mut Wire, api: ApiKey, version: i16) -> Result<()> {
     match api {
         ApiKey::ShareGroupHeartbeat => heartbeat(wire, version).await,
@@ -36,7 +36,8 @@ pub async fn call(wire: &mut Wire, api: ApiKey, version: i16) -> Result<()> {
     }
 }
 
-/// Of a member that reads `topic`; only who joins says which.
+/// Builds the heartbeat of a member that subscribes to `topic`. Only a joining member (epoch 0)
+/// sends the subscription.
 pub fn member(group: &str, id: &str, epoch: i32, topic: &str) -> ShareGroupHeartbeatRequest {
     ShareGroupHeartbeatRequest::default()
         .with_group_id(GroupId(text(group)))
@@ -45,7 +46,7 @@ pub fn member(group: &str, id: &str, epoch: i32, topic: &str) -> ShareGroupHeart
         .with_subscribed_topic_names((epoch == 0).then(|| vec![topic_name(topic)]))
 }
 
-/// Has a group without members go on at `start` in partitions of a topic.
+/// Builds a request that resets an empty group's start offset to `start` in the given partitions.
 pub fn moving(
     group: &str,
     topic: &str,
@@ -66,7 +67,7 @@ pub fn moving(
     }
 }
 
-/// Asks for all partitions that a group uses.
+/// Builds a request for the offsets of all partitions that the group uses.
 pub fn all_offsets(group: &str) -> DescribeShareGroupOffsetsRequest {
     DescribeShareGroupOffsetsRequest {
         groups: vec![described::RequestGroup {
@@ -128,9 +129,9 @@ async fn describe(wire: &mut Wire, version: i16) -> Result<()> {
         &[0, not_found],
     )?;
     let group = response.groups.iter().find(|g| g.error_code == 0);
-    let group = group.context("the group")?;
+    let group = group.context("group missing from the response")?;
     ensure!(&*group.group_state == "Stable" && &*group.assignor_name == "simple");
-    let member = group.members.first().context("the member")?;
+    let member = group.members.first().context("the group has no member")?;
     ensure!(&*member.member_id == "me" && member.subscribed_topic_names.len() == 1);
     Ok(())
 }
@@ -156,7 +157,7 @@ async fn describe_offsets(wire: &mut Wire, version: i16) -> Result<()> {
     };
     let partitions = all.topics.iter().flat_map(|topic| &topic.partitions);
     let first = partitions.into_iter().find(|p| p.partition_index == 0);
-    let first = first.context("the partition")?;
+    let first = first.context("partition missing from the response")?;
     ensure!(
         first.start_offset == 1 && first.error_code == 0,
         "{first:?}"
@@ -198,7 +199,7 @@ async fn delete_offsets(wire: &mut Wire, version: i16) -> Result<()> {
     let unknown = code(ResponseError::UnknownTopicOrPartition);
     let topics = response.responses.iter().map(|topic| topic.error_code);
     ensure_codes(topics, &[0, unknown])?;
-    // There is nothing any more.
+    // The offsets are already deleted.
     let response = wire.call(&delete("share-moved"), version).await?;
     let topics = response.responses.iter().map(|topic| topic.error_code);
     ensure_codes(topics, &[unknown, unknown])

@@ -1,4 +1,4 @@
-//! ShareFetch and ShareAcknowledge in every version. What they do is in `share_fetch`.
+//! ShareFetch and ShareAcknowledge in every version. `share_fetch` tests their semantics.
 
 use anyhow::{Result, bail, ensure};
 use kafka_protocol::error::ResponseError;
@@ -14,7 +14,7 @@ pub async fn call(wire: &mut Wire, api: ApiKey, version: i16) -> Result<()> {
     match api {
         ApiKey::ShareFetch => fetch(wire, version).await,
         ApiKey::ShareAcknowledge => acknowledge(wire, version).await,
-        other => bail!("{other:?} is none of them"),
+        other => bail!("{other:?} is neither ShareFetch nor ShareAcknowledge"),
     }
 }
 

@@ -1,4 +1,4 @@
-//! The requests of streams groups (KIP-1071), in every version.
+//! Streams group requests (KIP-1071), in every version.
 
 use anyhow::{Context, Result, bail, ensure};
 use kafka_protocol::error::ResponseError;
@@ -19,7 +19,7 @@ use super::groups::coordinator_serves;
 
 const RESOURCE_GROUP: i8 = 32;
 
-/// `kafka-protocol` has no names for these.
+/// Whether `key` is a streams group API. `kafka-protocol` has no `ApiKey` variants for these.
 pub fn has(key: i16) -> bool {
     matches!(
         key,
@@ -31,7 +31,7 @@ pub async fn call(wire: &mut Wire, key: i16, version: i16) -> Result<()> {
     match key {
         StreamsGroupHeartbeatRequest::KEY => heartbeat(wire, version).await,
         StreamsGroupDescribeRequest::KEY => describe(wire, version).await,
-        _ => bail!("{key} is not of streams groups"),
+        _ => bail!("{key} is not a streams group API"),
     }
 }
 
@@ -39,7 +39,7 @@ fn joining(group: &str, member: &str) -> StreamsGroupHeartbeatRequest {
     application(group, member, TOPIC)
 }
 
-/// A member that joins with one part, which reads the topic and keeps state.
+/// Builds a join heartbeat with one stateful subtopology that reads `topic`.
 pub fn application(group: &str, member: &str, topic: &str) -> StreamsGroupHeartbeatRequest {
     let changelog = TopicInfo {
         name: text(format!("{group}-state-changelog")),
@@ -88,7 +88,7 @@ async fn join(
     join_reading(wire, group, TOPIC, version).await
 }
 
-/// A member with its tasks, as soon as the group's own topics are there.
+/// Joins the group, and returns the member and its tasks once the group's internal topics exist.
 pub async fn join_reading(
     wire: &mut Wire,
     group: &str,
@@ -134,10 +134,13 @@ async fn heartbeat(wire: &mut Wire, version: i16) -> Result<()> {
     ensure_codes([beat.error_code], &[0])?;
     let beat = wire.call(&staying(&joined, &group), version).await?;
     ensure_codes([beat.error_code], &[0])?;
-    ensure!(beat.active_tasks.is_none(), "nothing has changed");
+    ensure!(
+        beat.active_tasks.is_none(),
+        "an unchanged assignment must be omitted"
+    );
 
     let mut internal = joining(&group, "you");
-    let topology = internal.topology.as_mut().context("a topology")?;
+    let topology = internal.topology.as_mut().context("no topology")?;
     topology.subtopologies[0].source_topics = vec![text("__consumer_offsets")];
     let refused = [
         (
@@ -197,9 +200,9 @@ async fn describe(wire: &mut Wire, version: i16) -> Result<()> {
     let codes = described.iter().map(|g| g.error_code);
     ensure_codes(codes, &[0, missing, code(ResponseError::InvalidGroupId)])?;
     let known = described.iter().find(|known| *known.group_id == *group);
-    let known = known.context("the group")?;
+    let known = known.context("group missing from the response")?;
     ensure!(&*known.group_state == "Stable" && known.assignment_epoch == known.group_epoch);
-    let topology = known.topology.as_ref().context("a topology")?;
+    let topology = known.topology.as_ref().context("no topology")?;
     let parts = topology.subtopologies.as_ref().context("subtopologies")?;
     let changelog = &parts[0].state_changelog_topics[0];
     ensure!(changelog.partitions as usize == tasks[0].partitions.len());

@@ -1,4 +1,4 @@
-//! `docs/protocol.md` tells of the broker what the broker tells of itself.
+//! Checks that `docs/protocol.md` lists the API versions that the broker advertises.
 
 use std::path::Path;
 
@@ -6,8 +6,8 @@ use anyhow::{Context, Result, ensure};
 
 use super::Advertised;
 
-/// Rows of the document: `| name | key | ours | Kafka's | remark |`, `–` between versions, `—` for
-/// none.
+/// Parses the document's rows: `| name | key | ours | Kafka's | remark |`. `–` separates the
+/// versions of a range, and `—` means unsupported.
 fn documented() -> Result<Advertised> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/protocol.md");
     let text = std::fs::read_to_string(&path).with_context(|| path.display().to_string())?;
@@ -26,17 +26,17 @@ fn documented() -> Result<Advertised> {
     Ok(table)
 }
 
-/// The versions a running broker advertises are those of the document.
+/// Checks that the advertised versions equal the documented ones.
 pub fn check_document(advertised: &Advertised) -> Result<()> {
     let documented = documented()?;
     ensure!(
         documented == *advertised,
-        "docs/protocol.md says {documented:?}, the broker {advertised:?}"
+        "docs/protocol.md lists {documented:?}, but the broker advertises {advertised:?}"
     );
     Ok(())
 }
 
-/// Whether the document has this version among ours.
+/// Whether the document lists this API version as supported by Tidelog.
 pub fn documented_here(key: i16, version: i16) -> bool {
     documented().is_ok_and(|table| {
         let range = table.get(&key);

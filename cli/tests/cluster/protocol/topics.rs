@@ -1,4 +1,4 @@
-//! Topics made, grown and deleted.
+//! CreateTopics, CreatePartitions and DeleteTopics.
 
 use anyhow::{Context, Result, ensure};
 use kafka_protocol::error::ResponseError;
@@ -73,7 +73,7 @@ pub async fn create_topics(wire: &mut Wire, version: i16) -> Result<()> {
             topic(format!("odd-{version}")).with_configs(vec![config("no.such.config", "1")]),
             topic(format!("wide-{version}")).with_replication_factor(3),
             topic(format!("none-{version}")).with_num_partitions(0),
-            // One answer for both.
+            // A duplicate name gets a single response entry.
             topic(format!("twice-{version}")),
             topic(format!("twice-{version}")),
         ]);
@@ -116,7 +116,7 @@ pub async fn delete_topics(wire: &mut Wire, version: i16) -> Result<()> {
                 .with_name(None)
                 .with_topic_id(id)
         };
-        // Not to be told apart, or not to be told which: none of them is deleted.
+        // Duplicate, ambiguous and empty identifiers are rejected, and no topic is deleted.
         let in_two_ways = by_id(id).with_name(Some(topic_name(&name)));
         let wrong = vec![in_two_ways, by_id(Uuid::nil()), by_id(id), by_id(id)];
         let response = wire
@@ -161,7 +161,7 @@ pub async fn create_partitions(wire: &mut Wire, version: i16) -> Result<()> {
             topic(&grown, 3),
             topic(TOPIC, 1),
             topic(MISSING, 3),
-            // Which of them is meant?
+            // Two entries for the same topic are ambiguous.
             topic(&twice, 2),
             topic(&twice, 3),
         ]);

@@ -1,4 +1,4 @@
-//! The requests of transactions, in every version.
+//! Transaction requests, in every version.
 
 use anyhow::{Result, ensure};
 use kafka_protocol::error::ResponseError;
@@ -23,14 +23,14 @@ use super::calls::{LEADER_LIMIT, MISSING, TIMEOUT_MS, code, ensure_codes, text, 
 use super::groups::coordinator_serves;
 use super::topics::create_topic;
 
-/// Of its own: markers take offsets.
+/// A separate topic, because transaction markers consume offsets.
 const TOPIC: &str = "transactions";
-/// Attribute of a transaction's batches.
+/// The batch attribute bit that marks a transactional batch.
 const TRANSACTIONAL: i16 = 0x10;
 
-/// Sends and judges what is one of the transactional APIs.
+/// Sends the request for `api` and checks the response. Passes other APIs on to `security`.
 pub async fn call(wire: &mut Wire, api: ApiKey, version: i16) -> Result<()> {
-    // There already, except for the first.
+    // The topic already exists on all but the first call.
     let _ = create_topic(wire, TOPIC, 1).await;
     match api {
         ApiKey::AddPartitionsToTxn => add_partitions(wire, version).await,
@@ -51,7 +51,7 @@ struct Producer {
     epoch: i16,
 }
 
-/// A transactional id of its own; the first waits for the coordinator.
+/// Initializes a producer with a unique transactional ID. The first call waits for the coordinator.
 async fn producer(wire: &mut Wire, name: &str, version: i16) -> Result<Producer> {
     let id = TransactionalId(text(format!("{name}-{version}")));
     let find = FindCoordinatorRequest::default()
@@ -82,7 +82,7 @@ fn topic(name: &str) -> AddPartitionsToTxnTopic {
         .with_partitions(vec![0])
 }
 
-/// The request, with the epoch `ahead` of the right one.
+/// Builds the request with the producer's epoch plus `epoch_delta`.
 fn add_request(
     producer: &Producer,
     ahead: i16,
@@ -155,7 +155,7 @@ async fn add_partitions(wire: &mut Wire, version: i16) -> Result<()> {
             &[code(absent)],
         )?;
     }
-    // Again makes no difference.
+    // Adding a partition is idempotent.
     for _ in 0..2 {
         ensure_codes(
             add(wire, &request(0, false, &[TOPIC]), version).await?,
@@ -168,7 +168,7 @@ async fn add_partitions(wire: &mut Wire, version: i16) -> Result<()> {
     abort(wire, &producer).await
 }
 
-/// Leaves nothing open behind.
+/// Aborts the transaction, so that the test leaves none open.
 async fn abort(wire: &mut Wire, producer: &Producer) -> Result<()> {
     let request = end_request(producer, 0, false);
     wait::until("the abort", LEADER_LIMIT, async || {
@@ -205,8 +205,8 @@ async fn end(wire: &mut Wire, version: i16) -> Result<()> {
     let request = end_request(&producer, 0, true);
     let committed = wire.call(&request, version).await?;
     ensure_codes([committed.error_code], &[0])?;
-    // Asked again, it is done, once the markers are written.
-    let again = wait::until("the end", LEADER_LIMIT, async || {
+    // A retry succeeds once the markers are written.
+    let again = wait::until("the transaction completes", LEADER_LIMIT, async || {
         let again = wire.call(&request, version).await?;
         let ending = again.error_code == code(ResponseError::ConcurrentTransactions);
         Ok((!ending).then_some(again))
@@ -303,7 +303,7 @@ async fn offset_commit(wire: &mut Wire, version: i16) -> Result<()> {
             .with_require_stable(stable)
     };
     if version >= 5 {
-        // A member of a group that is not there.
+        // A member of a group that does not exist.
         coordinator_serves(wire, "no-such-group").await?;
         let gone = TxnOffsetCommitRequest {
             group_id: text("no-such-group"),
@@ -359,7 +359,7 @@ async fn write_markers(wire: &mut Wire, version: i16) -> Result<()> {
     if version < 2 {
         return Ok(());
     }
-    // From transaction version 2 on, a marker has a later epoch than the transaction it ends.
+    // From transaction version 2, a marker has a higher epoch than the transaction that it ends.
     let producer = producer(wire, "marked", version).await?;
     let (id, epoch) = (producer.producer_id.0, producer.epoch);
     begin(wire, &producer).await?;
@@ -370,7 +370,7 @@ async fn write_markers(wire: &mut Wire, version: i16) -> Result<()> {
     abort(wire, &producer).await
 }
 
-/// Writes the first record of a transaction that its coordinator knows.
+/// Adds the partition to a transaction and writes the transaction's first record.
 async fn begin(wire: &mut Wire, producer: &Producer) -> Result<()> {
     let added = add(wire, &add_request(producer, 0, false, &[TOPIC], 3), 3).await?;
     ensure_codes(added, &[0])?;
@@ -439,7 +439,7 @@ async fn list_transactions(wire: &mut Wire, version: i16) -> Result<()> {
         request.transactional_id_pattern = Some(text("list-.*"));
         expected.truncate(1);
     }
-    // Other coordinators than those of the two may still read their logs.
+    // Coordinators other than those of the two producers may still be loading.
     let answer = wait::until("all coordinators", LEADER_LIMIT, async || {
         let answer = wire.call(&request, version).await?;
         Ok((answer.error_code == 0).then_some(answer))
