@@ -1,16 +1,17 @@
-//! What clients were told and what brokers showed while they ran; says at once what must never be.
+//! Records the responses that clients received and the state that brokers exposed, and reports
+//! invariant violations as they occur.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 use tidelog_replication::{BrokerId, GroupId};
 
-/// What became of a value that a client sent.
+/// The outcome of a value that a client sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Outcome {
-    /// It may or may not be in the log.
+    /// The value may or may not be in the log.
     Unknown,
-    /// It never entered the log.
+    /// The value was never appended to the log.
     Refused,
     Acknowledged {
         offset: i64,
@@ -23,24 +24,24 @@ pub struct Stored {
     pub value: u64,
     pub epoch: i32,
     pub records: i32,
-    /// Of its bytes, header included.
+    /// Checksum of the batch, header included.
     pub checksum: u32,
 }
 
 #[derive(Default)]
 pub struct GroupHistory {
     pub sent: BTreeMap<u64, Outcome>,
-    /// What any replica has shown at an offset.
+    /// The batch observed at each offset, on any replica.
     pub seen: BTreeMap<i64, Stored>,
     leaders: BTreeMap<i32, BrokerId>,
     /// The end of each running replica's log.
     ends: BTreeMap<BrokerId, i64>,
 }
 
-/// Everything that happened.
+/// The history of one run.
 pub struct History {
     pub groups: BTreeMap<GroupId, GroupHistory>,
-    /// Metadata commands acknowledged.
+    /// Acknowledged metadata commands.
     pub metadata: Vec<u64>,
     pub violations: Vec<String>,
     pub acknowledged: u64,
@@ -51,7 +52,7 @@ pub struct History {
 }
 
 impl History {
-    /// `show`: every event is printed.
+    /// With `show`, every event is printed.
     pub fn new(show: bool) -> History {
         History {
             groups: BTreeMap::new(),
@@ -69,12 +70,12 @@ impl History {
         self.now = now;
     }
 
-    /// Two runs did the same exactly when this is the same.
+    /// A hash of the trace. Two runs are identical exactly when their fingerprints are equal.
     pub fn fingerprint(&self) -> u64 {
         self.trace.finish()
     }
 
-    /// Notes an event in the trace.
+    /// Adds an event to the trace.
     pub fn note(&mut self, event: &str) {
         (self.now, event).hash(&mut self.trace);
         if self.show {
@@ -91,7 +92,7 @@ impl History {
         self.groups.entry(group).or_default()
     }
 
-    /// A value that was never sent before.
+    /// Registers and returns a new, unique value.
     pub fn send(&mut self, group: GroupId) -> u64 {
         let value = self.next_value;
         self.next_value += 1;
@@ -99,7 +100,7 @@ impl History {
         value
     }
 
-    /// A value whose fate is known; retries of an acknowledged one may end in anything.
+    /// Records the outcome of a value. A retry of an acknowledged value may have any outcome.
     pub fn settle(&mut self, group: GroupId, value: u64, outcome: Outcome) {
         let before = self.group(group).sent.insert(value, outcome);
         self.note(&format!("{}: {value} {outcome:?}", group.0));
@@ -118,7 +119,7 @@ impl History {
         let stored = self.group(group).seen.get(&offset).copied();
         if stored.is_some_and(|s| s.value != value) {
             self.violated(format!(
-                "{}: {value} was acknowledged at {offset}, where {stored:?} is",
+                "{}: {value} was acknowledged at {offset}, where the log has {stored:?}",
                 group.0
             ));
         }
@@ -130,7 +131,7 @@ impl History {
         self.acknowledged += 1;
     }
 
-    /// `broker` says that it leads in `epoch`.
+    /// Records that `broker` claims leadership in `epoch`.
     pub fn leads(&mut self, group: GroupId, epoch: i32, broker: BrokerId) {
         match self.group(group).leaders.insert(epoch, broker) {
             None => self.note(&format!("{}: {broker} leads in {epoch}", group.0)),
@@ -142,7 +143,7 @@ impl History {
         }
     }
 
-    /// The replica's log ends there; gives the range that is new, if it is.
+    /// Records the end offset of a replica's log. Returns the newly visible range, if any.
     pub fn ends(&mut self, group: GroupId, broker: BrokerId, end: i64) -> Option<(i64, i64)> {
         let before = self.group(group).ends.insert(broker, end);
         let before = before.unwrap_or(0);
@@ -155,20 +156,20 @@ impl History {
         (before < end).then_some((before, end))
     }
 
-    /// The broker was crashed: its logs may come back shorter.
+    /// Records a broker crash. The broker's logs may be shorter after the restart.
     pub fn gone(&mut self, broker: BrokerId) {
         for group in self.groups.values_mut() {
             group.ends.remove(&broker);
         }
     }
 
-    /// The broker's replica was removed; another one may come.
+    /// Records the removal of the broker's replica. The broker may get a new one later.
     pub fn removed(&mut self, group: GroupId, broker: BrokerId) {
         self.note(&format!("{}: removed from {broker}", group.0));
         self.group(group).ends.remove(&broker);
     }
 
-    /// A replica of the group shows a batch.
+    /// Records a batch observed on a replica of the group.
     pub fn shows(&mut self, group: GroupId, broker: BrokerId, offset: i64, stored: Stored) {
         (group.0, broker.0, offset, stored).hash(&mut self.trace);
         let seen = self.group(group).seen.entry(offset).or_insert(stored);
@@ -181,7 +182,8 @@ impl History {
         }
     }
 
-    /// What must hold in the end: `logs` are the whole logs of a group's replicas.
+    /// Checks the invariants at the end of a run. `logs` are the complete logs of the group's
+    /// replicas.
     pub fn check_logs(&mut self, group: GroupId, logs: &BTreeMap<BrokerId, Vec<(i64, Stored)>>) {
         let Some((first, log)) = logs.first_key_value() else {
             return self.violated(format!("{}: no replica is left", group.0));
@@ -210,7 +212,7 @@ impl History {
         }
         let sent = std::mem::take(&mut self.group(group).sent);
         for value in places.keys().filter(|v| !sent.contains_key(v)) {
-            self.violated(format!("{}: nobody sent {value}", group.0));
+            self.violated(format!("{}: no client sent {value}", group.0));
         }
         for (value, outcome) in &sent {
             let at = places.get(value).map_or(&[][..], |at| at);
@@ -226,7 +228,8 @@ impl History {
         self.group(group).sent = sent;
     }
 
-    /// Every broker's metadata commands, in the order in which they were applied.
+    /// Checks that all brokers applied the same metadata commands in the same order, and that none
+    /// was repeated or lost.
     pub fn check_metadata(&mut self, applied: &BTreeMap<BrokerId, Vec<u64>>) {
         let Some((first, commands)) = applied.first_key_value() else {
             return;
@@ -243,7 +246,7 @@ impl History {
         for lost in self.metadata.clone() {
             if !commands.contains(&lost) {
                 self.violated(format!(
-                    "metadata command {lost} was acknowledged and is gone"
+                    "metadata command {lost} was acknowledged but is missing"
                 ));
             }
         }
@@ -269,7 +272,7 @@ mod tests {
         }
     }
 
-    /// Three values of which the second's fate is unknown, all of them in the log.
+    /// Three values, all in the log. The outcome of the second is unknown.
     fn history() -> (History, Vec<(i64, Stored)>) {
         let mut history = History::new(false);
         let mut log = Vec::new();
@@ -297,7 +300,7 @@ mod tests {
 
     #[test]
     fn spoiled_histories_are_noticed() {
-        // A way to spoil the log of all, and what is said.
+        // Each case corrupts the log of all replicas and names the expected violation.
         type Spoil = fn(&mut Vec<(i64, Stored)>);
         let ways: [(Spoil, &str); 6] = [
             (
@@ -309,7 +312,7 @@ mod tests {
                 "1, Acknowledged { offset: 0 }, is at [0, 3]",
             ),
             (|log| log.push((3, stored(2))), "2, Unknown, is at [1, 3]"),
-            (|log| log.push((3, stored(9))), "nobody sent 9"),
+            (|log| log.push((3, stored(9))), "no client sent 9"),
             (|log| log[2].1.epoch = 0, "after epoch 1"),
             (|log| log[2].0 = 3, "after epoch 1 and offset 2"),
         ];
@@ -357,7 +360,7 @@ mod tests {
             "9 was acknowledged at 0, where",
             "the metadata of 1 and 2 differ",
             "metadata command 7 was applied twice",
-            "metadata command 8 was acknowledged and is gone",
+            "metadata command 8 was acknowledged but is missing",
         ] {
             assert!(found.contains(said), "{said:?} not in {found}");
         }

@@ -1,7 +1,8 @@
-//! One broker's machine: its network, and a disk whose syncs take time that the seed decides.
+//! One broker's simulated machine: its network, and a disk whose sync latency is derived from the
+//! seed.
 //!
-//! A batch of the journal is on disk when its sync is over, not before. When the power goes
-//! meanwhile, nothing, all, or the first part of it is.
+//! A journal batch is durable only when its sync completes. A power loss during the sync keeps
+//! none, all or a prefix of the batch.
 
 use crate::entropy::Random;
 use crate::network::{self, Links, Listener};
@@ -17,14 +18,15 @@ use tidelog_storage::error::StorageError;
 use tidelog_storage::journal::{Journal, JournalConfig, Recovered, Turns};
 use tokio::sync::Notify;
 
-/// What outlives a crash of the machine's software.
+/// The machine state that survives a broker crash.
 pub struct Machine {
     broker: usize,
     links: Arc<Links>,
     random: Mutex<Random>,
-    /// How many times longer than usual the disk takes.
+    /// Multiplier for the disk latency.
     slowness: AtomicU64,
-    /// It says that it has synced what it has not: to see whether that is noticed.
+    /// Whether the disk reports syncs before they complete, to test that the checkers detect the
+    /// data loss.
     lies: bool,
 }
 
@@ -49,7 +51,7 @@ impl Machine {
     }
 }
 
-/// This broker's machine, as a node sees it.
+/// The broker's machine as seen by its node.
 pub struct Running(pub Arc<Machine>);
 
 impl SimulatedNetwork for Running {
@@ -97,7 +99,7 @@ impl SimulatedHost for Running {
     }
 }
 
-/// What is being written when this is dropped was not synced.
+/// Simulates a power loss when dropped: the write in progress is left unsynced.
 struct Power {
     turns: Turns,
     machine: Arc<Machine>,
@@ -114,7 +116,7 @@ impl Drop for Power {
         drop(random);
         self.turns
             .tear(kept)
-            .expect("the disk of the test takes it");
+            .expect("the test disk accepts the torn write");
     }
 }
 

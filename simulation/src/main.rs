@@ -1,11 +1,12 @@
 //! Deterministic simulation: several brokers in one thread, with the network, the disks and the
-//! time in the hands of a seed. docs/testing.md says how to run many seeds, and one again.
+//! clock controlled by a seed. docs/testing.md explains how to run many seeds and how to replay
+//! one.
 //!
-//! `replication` is a run of replication alone; `broker` one of whole brokers, with the clients and
-//! the checkers of `tidelog-jepsen`. They share `run`, a run's steps; `world`, its hosts; `faults`,
-//! what goes wrong when; `history`, what replicas must not show. `machine` and `network` stand for
-//! a broker's machine, `entropy` makes everything random, and the time, follow from the seed.
-//! `processes` gives each run a process of its own.
+//! `replication` simulates the replication layer alone; `broker` simulates whole brokers, with the
+//! clients and checkers of `tidelog-jepsen`. Both use `run` (the steps of a run), `world` (the
+//! hosts), `faults` (the fault schedule) and `history` (the replica invariants). `machine` and
+//! `network` model a broker's machine, and `entropy` derives all randomness and time from the seed.
+//! `processes` runs each seed in its own process.
 
 mod broker;
 mod entropy;
@@ -20,13 +21,13 @@ mod world;
 
 use processes::{Ended, Environment, Of, number, run_in_process, run_many};
 
-/// `SIMULATION_SEEDS` many from `SIMULATION_SEED` on.
+/// Runs `SIMULATION_SEEDS` seeds, starting at `SIMULATION_SEED`.
 #[test]
 fn seeds_hold() {
     many_hold(Of::Replication, 6);
 }
 
-/// As [`seeds_hold`].
+/// Like [`seeds_hold`], with whole brokers.
 #[test]
 fn seeds_of_brokers_hold() {
     many_hold(Of::Brokers, 2);
@@ -59,20 +60,20 @@ fn replays_exactly(of: Of) {
     assert_ne!(first.fingerprint, run(2).fingerprint);
 }
 
-/// What the simulation is for must not escape it.
+/// The simulation must detect the kind of data loss that it exists to find.
 #[test]
 fn disks_that_lie_about_their_syncs_are_noticed() {
     let lying = Environment { lying_disks: true };
-    // A record that was there, or acknowledged, and is not.
+    // Violations that report the loss of an observed or acknowledged record.
     let told = ["was seen", "was acknowledged at", "Acknowledged"];
     let noticed = |seed| match run_in_process(Of::Replication, seed, &lying) {
         Ended::Well(_) => false,
         Ended::Badly(output) => told.iter().any(|told| output.contains(told)),
     };
-    assert!((1..=20).any(noticed), "20 seeds are not enough");
+    assert!((1..=20).any(noticed), "no data loss detected in 20 seeds");
 }
 
-/// Nor those who read what they were told is written.
+/// Clients that read back acknowledged records must detect the loss too.
 #[test]
 fn clients_notice_disks_that_lie_about_their_syncs() {
     let lying = Environment { lying_disks: true };
@@ -81,12 +82,12 @@ fn clients_notice_disks_that_lie_about_their_syncs() {
         Ended::Well(_) => false,
         Ended::Badly(output) => told.iter().any(|told| output.contains(told)),
     };
-    assert!((1..=20).any(noticed), "20 seeds are not enough");
+    assert!((1..=20).any(noticed), "no data loss detected in 20 seeds");
 }
 
-/// The process of one run; [`processes`] starts it.
+/// The entry point of one run's process, started by [`processes`].
 #[test]
-#[ignore = "started by the others, for one seed"]
+#[ignore = "started by the other tests to run one seed"]
 fn one_run() {
     processes::run_here();
 }

@@ -1,7 +1,7 @@
-//! The network between the hosts: turmoil's connections, which a fault can hold back one way.
+//! The network between the hosts: turmoil connections that a fault can block in one direction.
 //!
-//! What is on its way through a cut link comes late, as it does where TCP sends again. New
-//! connections wait for both ways.
+//! Data in flight on a cut link is delayed, as with TCP retransmission. New connections wait until
+//! both directions are open.
 
 use crate::world::{CLIENTS, host_of};
 use futures_util::future::BoxFuture;
@@ -24,8 +24,7 @@ pub struct Links(Mutex<State>);
 #[derive(Debug, Default)]
 struct State {
     cut: BTreeSet<(usize, usize)>,
-    /// Connections that clients have given up, by whence they came: nothing more arrives over
-    /// them.
+    /// Source addresses of the connections that clients have reset. These deliver no more data.
     reset: BTreeSet<SocketAddr>,
     waiting: Vec<Waker>,
 }
@@ -35,7 +34,7 @@ impl Links {
         self.0.lock().cut.insert((from, to));
     }
 
-    /// Mends what `which` says.
+    /// Restores the links that `which` selects.
     pub fn mend(&self, which: impl Fn(usize, usize) -> bool) {
         let woken = {
             let mut state = self.0.lock();
@@ -61,11 +60,11 @@ impl Links {
     }
 }
 
-/// A connection of `me` with `peer`.
+/// A connection between `me` and `peer`.
 #[derive(Debug)]
 pub struct Connection {
     stream: TcpStream,
-    /// The address of who made it.
+    /// The address of the side that opened the connection.
     from: SocketAddr,
     links: Arc<Links>,
     me: usize,
@@ -110,7 +109,7 @@ impl SimulatedListener for Listener {
                 stream,
                 links: self.links.clone(),
                 me: self.me,
-                peer: peer.ok_or_else(|| io::Error::other("a stranger"))?,
+                peer: peer.ok_or_else(|| io::Error::other("connection from an unknown host"))?,
             });
             Ok((connection, from))
         })
@@ -128,7 +127,7 @@ impl SimulatedStream for Connection {
     }
 }
 
-/// A client resets what it gives up, as the real one does.
+/// A client resets a connection that it abandons, as the real client does.
 impl Drop for Connection {
     fn drop(&mut self) {
         if self.me == CLIENTS {

@@ -1,5 +1,5 @@
-//! A process for each run: counters that a process keeps for itself begin anew, and what aborts a
-//! broker aborts one run.
+//! Runs each seed in its own process, so that process-wide counters start from zero and a broker
+//! abort ends only that run.
 
 use crate::entropy;
 use crate::world::{Options, PANICKED, Report};
@@ -10,12 +10,12 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// A run takes some seconds, more with a debug build. Tasks that wake each other without end keep
-/// simulated time where it is.
+/// Wall-clock timeout of a run, which normally takes seconds (longer in a debug build). Tasks that
+/// wake each other forever stop simulated time from advancing.
 const LIMIT: Duration = Duration::from_secs(300);
 const REPORT: &str = "simulation report: ";
 
-/// What is simulated.
+/// The kind of simulation.
 #[derive(Clone, Copy)]
 pub enum Of {
     Replication,
@@ -44,17 +44,17 @@ impl Of {
 /// How a run ended.
 pub enum Ended {
     Well(Report),
-    /// What it has printed.
+    /// Contains the output of the process.
     Badly(String),
 }
 
-/// What a run is told besides its seed.
+/// The parameters of a run other than its seed.
 #[derive(Default)]
 pub struct Environment {
     pub lying_disks: bool,
 }
 
-/// A number in the environment.
+/// Reads a number from an environment variable.
 pub fn number(name: &str) -> Option<u64> {
     let text = std::env::var(name).ok()?;
     Some(
@@ -63,7 +63,7 @@ pub fn number(name: &str) -> Option<u64> {
     )
 }
 
-/// Runs seeds at once on all cores; gives those that failed.
+/// Runs seeds in parallel on all cores and returns those that failed.
 pub fn run_many(of: Of, first: u64, seeds: u64) -> Vec<u64> {
     let next = AtomicU64::new(first);
     let failed = Mutex::new(Vec::new());
@@ -77,7 +77,7 @@ pub fn run_many(of: Of, first: u64, seeds: u64) -> Vec<u64> {
             }
             match run_in_process(of, seed, &Environment::default()) {
                 Ended::Well(report) => {
-                    let mut totals = totals.lock().expect("no panic");
+                    let mut totals = totals.lock().expect("the lock is not poisoned");
                     totals.0 += report.acknowledged;
                     totals.1 += report.simulated;
                 }
@@ -87,7 +87,7 @@ pub fn run_many(of: Of, first: u64, seeds: u64) -> Vec<u64> {
                          SIMULATION_SHOW=1 cargo test --workspace --test simulation {} -- --exact --nocapture",
                         of.test()
                     );
-                    failed.lock().expect("no panic").push(seed);
+                    failed.lock().expect("the lock is not poisoned").push(seed);
                 }
             }
         }
@@ -98,20 +98,20 @@ pub fn run_many(of: Of, first: u64, seeds: u64) -> Vec<u64> {
             scope.spawn(work);
         }
     });
-    let (acknowledged, simulated) = *totals.lock().expect("no panic");
+    let (acknowledged, simulated) = *totals.lock().expect("the lock is not poisoned");
     let took = began.elapsed();
     println!(
-        "{}: {seeds} runs from seed {first} on: {acknowledged} acknowledged, {:.0} s simulated in {:.1} s, \
-         {:.0} runs an hour",
+        "{}: {seeds} runs starting at seed {first}: {acknowledged} acknowledged, {:.0} s \
+         simulated in {:.1} s, {:.0} runs an hour",
         of.name(),
         simulated.as_secs_f64(),
         took.as_secs_f64(),
         seeds as f64 * 3600.0 / took.as_secs_f64()
     );
-    failed.into_inner().expect("no panic")
+    failed.into_inner().expect("the lock is not poisoned")
 }
 
-/// Does one run in a process of its own.
+/// Runs one seed in a child process.
 pub fn run_in_process(of: Of, seed: u64, environment: &Environment) -> Ended {
     let program = std::env::current_exe().expect("the path of this program");
     let output = Command::new(program)
@@ -124,7 +124,7 @@ pub fn run_in_process(of: Of, seed: u64, environment: &Environment) -> Ended {
         )
         .stderr(Stdio::inherit())
         .output()
-        .expect("a process");
+        .expect("the child process starts");
     let text = String::from_utf8_lossy(&output.stdout);
     if number("SIMULATION_SHOW").is_some() {
         println!("{text}");
@@ -146,14 +146,15 @@ fn parse(report: &str) -> Option<Report> {
     })
 }
 
-/// Does the run that the environment says, and prints what [`run_in_process`] reads.
+/// Runs the seed that the environment variables select, and prints the report that
+/// [`run_in_process`] parses.
 pub fn run_here() {
     let memory = Path::new("/dev/shm");
     let dir = match memory.is_dir() {
         true => tempfile::tempdir_in(memory),
         false => tempfile::tempdir(),
     };
-    let dir = dir.expect("a folder");
+    let dir = dir.expect("a temporary directory");
     let kept = std::env::var_os("SIMULATION_DIR").map(PathBuf::from);
     let options = Options {
         seed: number("SIMULATION_SEED").expect("SIMULATION_SEED is set"),
@@ -178,10 +179,10 @@ pub fn run_here() {
     }));
     std::thread::spawn(|| {
         std::thread::sleep(LIMIT);
-        println!("no end after {LIMIT:?}: does simulated time stand still?");
+        println!("timed out after {LIMIT:?}: simulated time may have stopped advancing");
         std::process::exit(1);
     });
-    // A new thread has not asked for anything random yet.
+    // A new thread has not drawn any random numbers yet.
     let thread = std::thread::spawn(move || {
         entropy::seed_thread(options.seed);
         match of {

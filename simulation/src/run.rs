@@ -1,4 +1,4 @@
-//! One run, step by step: simulated hosts, and brokers whose history is watched.
+//! Drives one run step by step: the simulated hosts, and the brokers whose history is checked.
 
 use crate::entropy::{self, Random};
 use crate::history::History;
@@ -13,23 +13,23 @@ use tidelog_replication::{Node, Role};
 
 const OBSERVE_EVERY: u32 = 5;
 
-/// The brokers of a run, and what outlives their crashes.
+/// The brokers of a run, and the state that survives their crashes.
 pub trait Cluster {
-    /// Whether clients are on a host of their own.
+    /// Whether clients run on a separate host.
     const HAS_CLIENTS: bool;
 
     fn history(&self) -> &Mutex<History>;
-    /// The nodes that run.
+    /// The running nodes.
     fn nodes(&self) -> BTreeMap<usize, Arc<Node>>;
-    /// Where every replica stands, for people.
+    /// Describes the state of every replica, for failure messages.
     fn state(&self) -> String;
-    /// Values that clients were told are written.
+    /// The number of values acknowledged to clients.
     fn acknowledged(&self) -> u64;
-    /// The broker has been crashed.
+    /// Called when the broker has been crashed.
     fn gone(&self, broker: usize);
-    /// Sends some replicas elsewhere, or changes who holds them in another way.
+    /// Reassigns some replicas or changes the membership in another way.
     fn change_members(&self, random: &mut Random);
-    /// Takes back what is to be taken back of that.
+    /// Reverts the membership changes that need to be undone.
     fn restore_members(&self) {}
     /// Corrupts the journal of a broker that is down, unless the cluster could not recover from that.
     /// Returns whether it did.
@@ -50,7 +50,7 @@ pub trait Cluster {
         nodes.find_map(|(broker, node)| is_changing(&node).then_some(broker))
     }
 
-    /// Looks at all running brokers.
+    /// Observes all running brokers.
     fn observe(&self) {
         let nodes = self.nodes();
         let mut history = self.history().lock();
@@ -75,10 +75,10 @@ impl<'a, C: Cluster> Run<'a, C> {
         }
     }
 
-    /// What came of it, after it was `done`.
+    /// Builds the report of a run that ended with `done`.
     ///
     /// # Errors
-    /// What must not have been.
+    /// Returns the invariant violations.
     pub fn report(&self, done: Result<(), String>) -> Result<Report, Vec<String>> {
         let mut history = self.cluster.history().lock();
         if let Err(error) = done {
@@ -114,7 +114,9 @@ impl<'a, C: Cluster> Run<'a, C> {
         while !condition(&self.cluster) {
             if self.hosts.sim.elapsed() > until {
                 let state = self.cluster.state();
-                return Err(format!("{limit:?} are not enough: {what}\n{state}"));
+                return Err(format!(
+                    "timed out after {limit:?} waiting until {what}\n{state}"
+                ));
             }
             self.go_on(self.hosts.sim.elapsed() + TICK * 50)?;
         }
@@ -138,12 +140,12 @@ impl<'a, C: Cluster> Run<'a, C> {
             self.count_traffic();
         }
         if PANICKED.load(Ordering::Relaxed) {
-            return Err("a panic".to_owned());
+            return Err("a task panicked".to_owned());
         }
         if self.cluster.history().lock().violations.is_empty() {
             Ok(())
         } else {
-            Err("stopped there".to_owned())
+            Err("stopped at the first violation".to_owned())
         }
     }
 
@@ -151,8 +153,8 @@ impl<'a, C: Cluster> Run<'a, C> {
         self.cluster.history().lock().note(event);
     }
 
-    /// Notes what every broker has sent and written: two runs that differ anywhere differ here
-    /// soon.
+    /// Adds every broker's network and sync counters to the trace. Runs that diverge anywhere soon
+    /// diverge here.
     pub fn count_traffic(&self) {
         let nodes = self.cluster.nodes();
         let counts = nodes.iter().map(|(broker, node)| {
@@ -167,7 +169,7 @@ impl<'a, C: Cluster> Run<'a, C> {
         self.note(&format!("bytes sent, received, syncs: {counts:?}"));
     }
 
-    /// Stops a broker where it is.
+    /// Crashes a broker immediately.
     pub fn crash(&mut self, broker: usize) {
         self.note(&format!("{broker} crashes"));
         self.cluster.gone(broker);
@@ -181,7 +183,7 @@ impl<'a, C: Cluster> Run<'a, C> {
     }
 }
 
-/// Hosts for so many brokers, not started yet.
+/// Creates the hosts for `brokers` brokers without starting them.
 pub fn hosts<'a>(options: &Options, brokers: usize, random: &mut Random) -> Hosts<'a> {
     let links = Arc::new(Links::default());
     Hosts {

@@ -1,5 +1,5 @@
-//! What the simulations have in common: the hosts and their names, what a run is told and what it
-//! reports, and how replicas are looked at.
+//! Shared by the simulations: hosts and their names, the options and report of a run, and the
+//! observation of replicas.
 
 use crate::entropy::Random;
 use crate::history::{History, Stored};
@@ -14,14 +14,15 @@ use tidelog_replication::{BrokerId, Node, Partition, Role};
 use tidelog_storage::batch::{BatchHeader, for_each_record};
 use turmoil::Sim;
 
-/// How long after healing everything must be answered, and then everyone have the same.
+/// The time allowed after healing for all requests to complete, and then again for the replicas to
+/// converge.
 pub const RECOVERY_LIMIT: Duration = Duration::from_secs(30);
 pub const TICK: Duration = Duration::from_millis(1);
-/// Where the clients of brokers are. Brokers count from one.
+/// The host that runs the clients. Brokers are numbered from one.
 pub const CLIENTS: usize = 0;
 const CLIENTS_NAME: &str = "clients";
 
-/// Set by the panic hook: tokio would catch a task's panic and go on.
+/// Set by the panic hook, because tokio catches a task's panic and continues.
 pub static PANICKED: AtomicBool = AtomicBool::new(false);
 
 pub fn name(host: usize) -> String {
@@ -31,7 +32,7 @@ pub fn name(host: usize) -> String {
     }
 }
 
-/// The opposite of [`name`].
+/// The inverse of [`name`].
 pub fn host_of(name: &str) -> Option<usize> {
     match name.strip_prefix("broker-") {
         Some(number) => number.parse().ok(),
@@ -39,7 +40,7 @@ pub fn host_of(name: &str) -> Option<usize> {
     }
 }
 
-/// Where other brokers reach a broker.
+/// The address at which other brokers reach a broker.
 pub fn peer_address(broker: usize) -> String {
     format!("{}:9094", name(broker))
 }
@@ -51,15 +52,15 @@ pub fn id(broker: usize) -> BrokerId {
 pub struct Options {
     pub seed: u64,
     pub dir: PathBuf,
-    /// What clients were told is written to the folder, too.
+    /// Whether the client history is also written to `dir`.
     pub keeps_history: bool,
-    /// Every event is printed.
+    /// Whether every event is printed.
     pub show: bool,
-    /// Disks say that they have synced before they have.
+    /// Whether disks report syncs before they complete.
     pub lying_disks: bool,
 }
 
-/// What a run that went well did.
+/// The summary of a successful run.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Report {
     pub fingerprint: u64,
@@ -100,7 +101,7 @@ pub fn machines(
     (1..=brokers).map(|b| (b, machine(b))).collect()
 }
 
-/// Looks at a broker: what it shows must go together with all that was seen before.
+/// Checks a broker's current state against all earlier observations.
 pub fn observe(history: &mut History, broker: usize, node: &Node) {
     for partition in node.partitions() {
         let group = partition.spec().group;
@@ -108,7 +109,7 @@ pub fn observe(history: &mut History, broker: usize, node: &Node) {
             history.leads(group, epoch, id(broker));
         }
         let log = partition.log();
-        // Each replica compacts by itself.
+        // Each replica compacts independently.
         if log.is_compacted() {
             continue;
         }
@@ -137,7 +138,7 @@ pub fn read(partition: &Partition, from: i64, end: i64) -> Vec<(i64, Stored)> {
         let (batch, after) = rest.split_at(header.size_in_bytes());
         let mut value = 0;
         let key = |key: Option<&[u8]>| key.and_then(|k| k.try_into().ok()).map(u64::from_be_bytes);
-        // Of a batch that a client has compressed, only the checksum is compared.
+        // For a batch that the client compressed, only the checksum is compared.
         let _ = for_each_record(batch, |record| {
             value = key(record.key).unwrap_or(0);
             false
@@ -146,7 +147,7 @@ pub fn read(partition: &Partition, from: i64, end: i64) -> Vec<(i64, Stored)> {
             value,
             epoch: header.leader_epoch,
             records: header.record_count,
-            // Offset and epoch lie outside the CRC, and are compared themselves.
+            // The CRC does not cover the offset and the epoch, which are compared separately.
             checksum: header.crc,
         };
         batches.push((header.base_offset, stored));

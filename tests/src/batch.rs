@@ -1,19 +1,19 @@
-//! Record batches written field by field, so that a test can write a wrong one.
+//! Record batches encoded field by field, so that a test can build an invalid one.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
 /// Bytes before the fields that the checksum covers.
 const ATTRIBUTES_AT: usize = 21;
 
-/// The fields of a batch of format version 2; wrong ones are written as they are.
+/// The fields of a batch in format version 2. Invalid values are encoded unchanged.
 #[derive(Debug, Clone)]
 pub struct Batch {
     pub base_offset: i64,
-    /// `None`: the right one.
+    /// `None` uses the correct length.
     pub batch_length: Option<i32>,
     pub leader_epoch: i32,
     pub magic: i8,
-    /// `None`: the right one.
+    /// `None` uses the correct checksum.
     pub crc: Option<u32>,
     pub attributes: i16,
     pub last_offset_delta: i32,
@@ -27,14 +27,14 @@ pub struct Batch {
 }
 
 impl Batch {
-    /// A valid batch of records without keys, by no idempotent producer.
+    /// A valid batch of records without keys, from a non-idempotent producer.
     #[must_use]
     pub fn of(values: &[&[u8]]) -> Self {
         let keyless: Vec<_> = values.iter().map(|value| (None, *value)).collect();
         Self::keyed(&keyless)
     }
 
-    /// The same of records with keys.
+    /// Like [`Batch::of`], with keys.
     #[must_use]
     pub fn keyed(values: &[(Option<&[u8]>, &[u8])]) -> Self {
         let mut records = BytesMut::new();
@@ -60,7 +60,7 @@ impl Batch {
         }
     }
 
-    /// The same by an idempotent producer.
+    /// Sets the fields of an idempotent producer.
     #[must_use]
     pub fn by(mut self, producer_id: i64, epoch: i16, base_sequence: i32) -> Self {
         self.producer_id = producer_id;
@@ -69,7 +69,7 @@ impl Batch {
         self
     }
 
-    /// The bytes as they go into a Produce request.
+    /// Encodes the batch for a Produce request.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut covered = BytesMut::new();
@@ -94,7 +94,7 @@ impl Batch {
     }
 }
 
-/// One record without a key, at the batch's base timestamp.
+/// Appends one record without a key, at the batch's base timestamp.
 pub fn put_record(to: &mut BytesMut, offset_delta: i32, value: &[u8]) {
     put_keyed(to, offset_delta, None, value);
 }
@@ -118,7 +118,7 @@ fn put_keyed(to: &mut BytesMut, offset_delta: i32, key: Option<&[u8]>, value: &[
     to.put_slice(&body);
 }
 
-/// A zigzag number of variable length, as records have them.
+/// Appends a zigzag varint, as used in records.
 pub fn put_varint(to: &mut BytesMut, value: i32) {
     let mut zigzag = ((value << 1) ^ (value >> 31)) as u32;
     while zigzag >= 0x80 {
@@ -128,7 +128,7 @@ pub fn put_varint(to: &mut BytesMut, value: i32) {
     to.put_u8(zigzag as u8);
 }
 
-/// Castagnoli's checksum, bit by bit: written apart from the broker's.
+/// A bitwise CRC-32C, independent of the broker's implementation.
 fn crc32c(bytes: &[u8]) -> u32 {
     const REFLECTED: u32 = 0x82f6_3b78;
     let mut crc = u32::MAX;

@@ -1,4 +1,4 @@
-//! One broker as its own process.
+//! One broker process.
 
 use std::fs::{self, File};
 use std::net::SocketAddr;
@@ -13,13 +13,13 @@ use tokio::net::TcpStream;
 
 use crate::wait;
 
-/// A broker's id, from 1.
+/// A broker ID, starting at 1.
 pub type BrokerId = i32;
 
-/// How long a clean stop may take before a test calls it hung.
+/// How long a graceful shutdown may take before the test considers it hung.
 const STOP_LIMIT: Duration = Duration::from_secs(30);
 
-/// A broker's place on disk and network, and its process while it runs.
+/// A broker's paths and addresses, and its process while it runs.
 pub struct Broker {
     pub id: BrokerId,
     pub kafka: SocketAddr,
@@ -32,7 +32,7 @@ pub struct Broker {
 }
 
 impl Broker {
-    /// A broker that is not started; its files go under `dir`.
+    /// Creates a broker with its files under `dir`, without starting it.
     #[must_use]
     pub fn new(id: BrokerId, dir: &Path, ports: [u16; 3]) -> Self {
         let at = |port| SocketAddr::from(([127, 0, 0, 1], port));
@@ -48,10 +48,10 @@ impl Broker {
         }
     }
 
-    /// Writes the configuration the process will be started with.
+    /// Writes the broker's configuration file.
     ///
     /// # Errors
-    /// When the file cannot be written.
+    /// Fails if the file cannot be written.
     pub fn write_config(&self, seeds: &str, extra: &[(String, String)]) -> Result<()> {
         let mut text = format!(
             "broker.id = {}\nlisteners = \"{}\"\npeer.listener = \"{}\"\nhttp.listener = \"{}\"\n\
@@ -68,13 +68,13 @@ impl Broker {
         fs::write(&self.config_path, text).context("write a broker's configuration")
     }
 
-    /// Starts the process; what it prints is appended to its log.
+    /// Starts the process and appends its output to the log file.
     ///
     /// # Errors
-    /// When it runs already, or the binary cannot be started.
+    /// Fails if the broker is already running or the binary cannot be started.
     pub fn start(&mut self, binary: &Path) -> Result<()> {
         if self.process.is_some() {
-            bail!("broker {} runs already", self.id);
+            bail!("broker {} is already running", self.id);
         }
         let log = File::options()
             .create(true)
@@ -99,16 +99,16 @@ impl Broker {
         self.process.is_some()
     }
 
-    /// The process's id while it runs.
+    /// The process ID, while the broker runs.
     #[must_use]
     pub fn pid(&self) -> Option<u32> {
         self.process.as_ref().map(Child::id)
     }
 
-    /// The status of a process that has ended by itself; it may be started again then.
+    /// Returns the exit status if the process has exited. The broker can then be started again.
     ///
     /// # Errors
-    /// When none was started.
+    /// Fails if the broker was not started.
     pub fn take_ended(&mut self) -> Result<Option<ExitStatus>> {
         let ended = self.exited()?;
         if ended.is_some() {
@@ -117,17 +117,17 @@ impl Broker {
         Ok(ended)
     }
 
-    /// Whether `/readyz` answers 200.
+    /// Whether `/readyz` returns 200.
     pub async fn is_ready(&self) -> bool {
         http_status(self.http, "/readyz")
             .await
             .is_ok_and(|status| status == 200)
     }
 
-    /// Waits until `/readyz` answers 200; fails at once if the process ended.
+    /// Waits until `/readyz` returns 200. Fails immediately if the process has exited.
     ///
     /// # Errors
-    /// When it is not ready in time, with the end of its log.
+    /// Fails if the broker is not ready in time. The error includes the tail of its log.
     pub async fn wait_ready(&mut self, limit: Duration) -> Result<()> {
         let what = format!("broker {} ready", self.id);
         let ready = wait::until(&what, limit, async || {
@@ -141,7 +141,7 @@ impl Broker {
             Ok(Ok(())) => Ok(()),
             Ok(Err(status)) => {
                 bail!(
-                    "broker {} ended with {status} instead of serving:\n{}",
+                    "broker {} exited with {status} before it was ready:\n{}",
                     self.id,
                     self.log_tail()
                 )
@@ -163,14 +163,14 @@ impl Broker {
         let child = self
             .process
             .as_ref()
-            .with_context(|| format!("broker {} does not run", self.id))?;
+            .with_context(|| format!("broker {} is not running", self.id))?;
         kill_process(Pid::from_child(child), signal).context("signal a broker")
     }
 
-    /// kill -9, and waits until the process is gone.
+    /// Sends SIGKILL and waits for the process to exit.
     ///
     /// # Errors
-    /// When it does not run.
+    /// Fails if the broker is not running.
     pub fn kill(&mut self) -> Result<()> {
         self.signal(Signal::KILL)?;
         self.process
@@ -180,35 +180,35 @@ impl Broker {
         Ok(())
     }
 
-    /// kill -9 of a broker that others look at meanwhile; [`Broker::take_ended`] tells when it is
-    /// gone.
+    /// Sends SIGKILL through a shared reference, without waiting. [`Broker::take_exit_status`]
+    /// reports the exit.
     ///
     /// # Errors
-    /// When it does not run.
+    /// Fails if the broker is not running.
     pub fn strike(&self) -> Result<()> {
         self.signal(Signal::KILL)
     }
 
-    /// SIGSTOP: the process exists, holds its connections and answers nothing.
+    /// Sends SIGSTOP: the process keeps its connections open but does not respond.
     ///
     /// # Errors
-    /// When it does not run.
+    /// Fails if the broker is not running.
     pub fn pause(&self) -> Result<()> {
         self.signal(Signal::STOP)
     }
 
-    /// SIGCONT.
+    /// Sends SIGCONT.
     ///
     /// # Errors
-    /// When it does not run.
+    /// Fails if the broker is not running.
     pub fn resume(&self) -> Result<()> {
         self.signal(Signal::CONT)
     }
 
-    /// SIGTERM, and waits for a clean end.
+    /// Sends SIGTERM and waits for a graceful shutdown.
     ///
     /// # Errors
-    /// When it does not end in time, or with another status than success.
+    /// Fails if the process does not exit in time or exits unsuccessfully.
     pub async fn stop(&mut self) -> Result<()> {
         self.signal(Signal::TERM)?;
         let what = format!("broker {} stopped", self.id);
@@ -224,7 +224,7 @@ impl Broker {
         Ok(())
     }
 
-    /// The last lines of its log, for a failure's message.
+    /// The last lines of the broker's log, for failure messages.
     #[must_use]
     pub fn log_tail(&self) -> String {
         let bytes = fs::read(&self.log_path).unwrap_or_default();
@@ -237,26 +237,26 @@ impl Broker {
 impl Drop for Broker {
     fn drop(&mut self) {
         if let Some(child) = &mut self.process {
-            // Already gone is fine; there is nobody left to tell otherwise.
+            // The process may have exited already, and `drop` cannot report any other error.
             let _ = child.kill();
             let _ = child.wait();
         }
     }
 }
 
-/// The status of one HTTP GET.
+/// Returns the status code of one HTTP GET.
 ///
 /// # Errors
-/// When the server cannot be reached or does not speak HTTP.
+/// Fails if the server is unreachable or the response is not HTTP.
 pub async fn http_status(server: SocketAddr, path: &str) -> Result<u16> {
     let (status, _) = http_get(server, path).await?;
     Ok(status)
 }
 
-/// Status and body of one HTTP GET on a connection of its own.
+/// Returns the status code and body of one HTTP GET on a new connection.
 ///
 /// # Errors
-/// When the server cannot be reached or does not speak HTTP.
+/// Fails if the server is unreachable or the response is not HTTP.
 pub async fn http_get(server: SocketAddr, path: &str) -> Result<(u16, String)> {
     let mut stream = TcpStream::connect(server).await?;
     let request = format!("GET {path} HTTP/1.1\r\nHost: {server}\r\nConnection: close\r\n\r\n");

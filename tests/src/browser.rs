@@ -1,5 +1,5 @@
-//! A browser, as far as pages need one that are complete without scripts: it keeps cookies, sends
-//! forms and follows where it is led.
+//! A minimal browser for pages that work without scripts: it stores cookies, submits forms and
+//! follows redirects.
 
 use anyhow::{Context, Result, ensure};
 use std::collections::BTreeMap;
@@ -7,28 +7,28 @@ use std::net::SocketAddr;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// More than any page needs.
+/// The redirect limit, higher than any page needs.
 const STEPS_MAX: usize = 5;
 
-/// Somebody who looks at one broker's pages.
+/// A browser session with one broker's console.
 pub struct Browser {
     at: SocketAddr,
     cookies: BTreeMap<String, String>,
 }
 
-/// Where it has been led to.
+/// The final page, after redirects.
 #[derive(Debug)]
 pub struct Page {
-    /// Of HTTP.
+    /// The HTTP status code.
     pub status: u16,
     /// Path and query.
     pub place: String,
-    /// The document.
+    /// The response body.
     pub text: String,
 }
 
 impl Browser {
-    /// At a broker's port for HTTP.
+    /// Creates a browser for a broker's HTTP address.
     pub fn new(at: SocketAddr) -> Browser {
         Browser {
             at,
@@ -39,15 +39,15 @@ impl Browser {
     /// Opens a page.
     ///
     /// # Errors
-    /// When the broker cannot be reached or leads nowhere.
+    /// Fails if the broker is unreachable or redirects too many times.
     pub async fn get(&mut self, place: &str) -> Result<Page> {
         self.go(format!("GET {place}"), "").await
     }
 
-    /// Sends a form, encoded already, as a button of our own pages does.
+    /// Submits a URL-encoded form, as the console's own buttons do.
     ///
     /// # Errors
-    /// When the broker cannot be reached or leads nowhere.
+    /// Fails if the broker is unreachable or redirects too many times.
     pub async fn post(&mut self, place: &str, form: &str) -> Result<Page> {
         self.go(format!("POST {place}"), form).await
     }
@@ -76,13 +76,13 @@ impl Browser {
                 }
             }
         }
-        anyhow::bail!("{asked} leads on and on")
+        anyhow::bail!("too many redirects at {asked}")
     }
 
-    /// Requests a streamed response, and returns its connection.
+    /// Requests a streamed response and returns its connection.
     ///
     /// # Errors
-    /// When the broker cannot be reached.
+    /// Fails if the broker is unreachable.
     pub async fn stream(&self, place: &str) -> Result<TcpStream> {
         self.send(&format!("GET {place}"), "").await
     }
@@ -105,7 +105,7 @@ impl Browser {
         Ok(stream)
     }
 
-    /// Head and body of one answer.
+    /// Returns the head and body of one response.
     async fn ask(&self, asked: &str, form: &str) -> Result<(String, String)> {
         let mut stream = self.send(asked, form).await?;
         let mut answer = Vec::new();
@@ -118,7 +118,7 @@ impl Browser {
 
 impl Page {
     /// # Errors
-    /// When a part is not in the document, or it is no page but an error.
+    /// Fails if the status is not 200 or the body lacks one of `parts`.
     pub fn has(&self, parts: &[&str]) -> Result<()> {
         ensure!(
             self.status == 200,

@@ -1,24 +1,26 @@
-//! Whole-cluster tests: real broker processes, real clients, real kills.
+//! Support for cluster tests, which run real broker processes and real clients and kill the
+//! processes.
 //!
-//! - [`cluster`]: brokers as processes on free ports of 127.0.0.1: start, kill -9, stop, continue.
-//! - [`broker`]: one such process.
-//! - [`browser`]: whoever looks at its pages.
-//! - [`batch`]: record batches written field by field.
-//! - [`dev`]: `tidelog dev` as a process, and other runs of the binary.
-//! - [`load`]: an idempotent producer that goes on through faults and writes a Jepsen history.
-//! - [`group`]: consumer groups by hand.
-//! - [`bulk`]: large records in large numbers.
-//! - [`keyed`]: records with keys, written and read back, for compaction.
-//! - [`read`]: reads a topic whole, through a client or straight from one chosen broker.
-//! - [`topics`]: creates topics, asks for leaders.
-//! - [`produce`]: one produce request to one broker, answered as it is.
-//! - [`segments`]: the segment files of a partition, batch by batch.
-//! - [`small_disk`]: a file system that can be filled to the last byte.
-//! - [`txn`]: a transactional producer and a `read_committed` reader by hand.
-//! - [`txn_offsets`]: offsets that such a producer commits.
-//! - [`client_suite`]: what the Rust client promises, against any cluster.
-//! - [`wire`]: Kafka frames by hand, for requests no client would send.
-//! - [`wait`]: waits for a condition, never for a time.
+//! - [`cluster`]: broker processes on free ports of 127.0.0.1: start, kill -9, pause, resume.
+//! - [`broker`]: one broker process.
+//! - [`browser`]: a minimal browser for the console.
+//! - [`batch`]: record batches encoded field by field.
+//! - [`dev`]: `tidelog dev` as a process, and other invocations of the binary.
+//! - [`load`]: an idempotent producer that keeps running through faults and writes a Jepsen
+//!   history.
+//! - [`group`]: raw consumer group requests.
+//! - [`bulk`]: large numbers of large records.
+//! - [`keyed`]: writes and reads keyed records, for compaction tests.
+//! - [`read`]: reads a whole topic, through a client or directly from one broker.
+//! - [`topics`]: creates topics and looks up leaders.
+//! - [`produce`]: sends one Produce request to one broker, without retries.
+//! - [`segments`]: reads the segment files of a partition, batch by batch.
+//! - [`small_disk`]: a file system that can be filled completely.
+//! - [`txn`]: a transactional producer and a `read_committed` reader built on raw requests.
+//! - [`txn_offsets`]: transactional offset commits.
+//! - [`client_suite`]: tests the Rust client's guarantees against any cluster.
+//! - [`wire`]: raw Kafka frames, for requests that no client would send.
+//! - [`wait`]: polls for a condition instead of sleeping.
 
 pub mod batch;
 pub mod broker;

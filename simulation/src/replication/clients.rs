@@ -1,4 +1,5 @@
-//! Clients: each has a task on every broker, because a client finds the leader, wherever it is.
+//! Simulated clients. Each has a task on every broker, because a real client finds the leader
+//! wherever it is.
 
 use super::cluster::Cluster;
 use crate::entropy::Random;
@@ -12,26 +13,26 @@ use std::time::Duration;
 use tidelog_replication::{GroupId, Node, Partition, ProposeError, Role};
 use tidelog_storage::batch::{BatchBuilder, batch_crc};
 
-/// Batches a producer sends before it waits; brokers remember the last five.
+/// Maximum batches in flight per producer. Brokers remember the last five.
 const IN_FLIGHT_MAX: usize = 4;
 const LOOK_PAUSE: Duration = Duration::from_millis(25);
 
-/// The clients' own state, which no crash of a broker touches.
+/// Client state, which broker crashes do not affect.
 pub struct Clients {
-    /// One idempotent producer a partition.
+    /// One idempotent producer per partition.
     producers: BTreeMap<GroupId, Mutex<Producer>>,
     next_command: AtomicU64,
     stopped: AtomicBool,
-    /// Counts of what was acknowledged, by partition; the metadata under group 0.
+    /// Acknowledgement counts by partition. Metadata commands are counted under group 0.
     acknowledged: Mutex<BTreeMap<GroupId, u64>>,
 }
 
 #[derive(Default)]
 struct Producer {
-    /// Sent and not acknowledged, in the order of their sequences.
+    /// Unacknowledged batches, in sequence order.
     unacknowledged: VecDeque<Sent>,
     next_sequence: i32,
-    /// The broker whose answer it waits for.
+    /// The broker whose response the producer is waiting for.
     waits_for: Option<usize>,
 }
 
@@ -52,12 +53,12 @@ impl Clients {
         }
     }
 
-    /// Nothing new is sent from now on; what was sent is still sent again.
+    /// Stops sending new values. Unacknowledged values are still retried.
     pub fn stop(&self) {
         self.stopped.store(true, Ordering::Relaxed);
     }
 
-    /// The broker is gone: whoever waited for it tries another one.
+    /// Handles a broker crash: producers that were waiting for the broker try another one.
     pub fn broker_gone(&self, broker: usize) {
         for producer in self.producers.values() {
             let mut producer = producer.lock();
@@ -71,7 +72,7 @@ impl Clients {
         self.acknowledged.lock().clone()
     }
 
-    /// Whether every producer has been told of all it has sent.
+    /// Whether every producer's batches have all been acknowledged.
     pub fn are_done(&self) -> bool {
         let mut producers = self.producers.values();
         producers.all(|p| p.lock().unacknowledged.is_empty())
@@ -99,7 +100,7 @@ fn leads(partition: &Partition) -> bool {
     matches!(partition.role(), Role::Leader { .. })
 }
 
-/// An idempotent producer: what was not acknowledged is sent again until it is.
+/// An idempotent producer, which retries each batch until it is acknowledged.
 async fn produce(
     cluster: Arc<Cluster>,
     partition: Arc<Partition>,
@@ -137,7 +138,7 @@ async fn produce(
                         .retain(|u| u.sequence != sent.sequence);
                 }
                 Err(error) => {
-                    let what = format!("{}: {} is sent again: {error}", group.0, sent.value);
+                    let what = format!("{}: retrying {}: {error}", group.0, sent.value);
                     cluster.history.lock().note(&what);
                     break;
                 }
@@ -150,7 +151,7 @@ async fn produce(
     }
 }
 
-/// What is to be sent now: all that is not acknowledged, and some more.
+/// Returns the batches to send now: all unacknowledged ones and some new ones.
 fn fill(cluster: &Cluster, group: GroupId, broker: usize, random: &mut Random) -> Vec<Sent> {
     let mut producer = cluster.clients.producers[&group].lock();
     producer.waits_for = Some(broker);
@@ -170,7 +171,7 @@ fn fill(cluster: &Cluster, group: GroupId, broker: usize, random: &mut Random) -
     producer.unacknowledged.iter().cloned().collect()
 }
 
-/// A producer without sequences: it sends each value once.
+/// A non-idempotent producer, which sends each value once.
 async fn produce_once(cluster: Arc<Cluster>, partition: Arc<Partition>, mut random: Random) {
     let group = partition.spec().group;
     loop {
@@ -198,7 +199,7 @@ async fn produce_once(cluster: Arc<Cluster>, partition: Arc<Partition>, mut rand
     }
 }
 
-/// Changes the metadata through this broker.
+/// Proposes metadata commands through this broker.
 pub async fn write_metadata(cluster: Arc<Cluster>, node: Arc<Node>, mut random: Random) {
     loop {
         tokio::time::sleep(random.millis(10, 400)).await;
@@ -214,7 +215,8 @@ pub async fn write_metadata(cluster: Arc<Cluster>, node: Arc<Node>, mut random: 
     }
 }
 
-/// A batch whose records have `value` as their key; of a producer that counts, `(id, sequence)`.
+/// Builds a batch whose records have `value` as their key. `producer` is `(id, sequence)` for an
+/// idempotent producer.
 fn batch(value: u64, records: i32, producer: Option<(i64, i32)>, random: &mut Random) -> Bytes {
     let mut builder = BatchBuilder::new(0, 0, value as i64, None);
     for _ in 0..records {

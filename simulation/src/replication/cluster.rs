@@ -1,5 +1,5 @@
-//! The brokers of one run: on each a node with replicas of a few partitions, and what a broker's
-//! controller does for it: it opens, moves and removes replicas.
+//! The brokers of one run. Each has a node with replicas of a few partitions, and a stand-in for
+//! the controller that opens, reassigns and removes replicas.
 
 use super::clients;
 use crate::entropy::Random;
@@ -22,20 +22,20 @@ use tidelog_storage::log::LogConfig;
 const PARTITIONS: u64 = 3;
 const FIRST_GROUP: u64 = 1000;
 
-/// A partition as the metadata of a real cluster would have it.
+/// A partition's assignment, as the metadata of a real cluster would record it.
 #[derive(Clone)]
 pub struct Placement {
     pub group: GroupId,
     pub replicas: Vec<BrokerId>,
-    /// Where its replicas are on their way to.
+    /// The target replicas of the reassignment in progress.
     pub target: Option<Vec<BrokerId>>,
     founders: Vec<BrokerId>,
-    /// Founders that have been voters ever since.
+    /// Founders that have remained voters since the partition was created.
     still: Vec<BrokerId>,
 }
 
 impl Placement {
-    /// All that have or get a replica.
+    /// The brokers that have a replica or are getting one.
     fn all(&self) -> Vec<BrokerId> {
         let mut all = self.target.clone().unwrap_or_default();
         all.extend(
@@ -49,7 +49,7 @@ impl Placement {
     }
 }
 
-/// What outlives the brokers' crashes, and what their tasks share.
+/// State that survives broker crashes and is shared by the brokers' tasks.
 pub struct Cluster {
     pub brokers: usize,
     seed: u64,
@@ -121,10 +121,10 @@ impl Cluster {
                     address: peer_address(b),
                 })
                 .collect(),
-            // Small, so that files change and are given up within a run.
+            // Small, so that journal files are rolled and released within a run.
             journal_file_bytes: 512 << 10,
             journal_direct_io: false,
-            // Every batch is written to its segment only, but for one broker.
+            // All brokers but one write each batch only to its segment.
             journal_reference_bytes: usize::from(broker != 2),
             heartbeat_interval_ms: 100,
             suspicion_timeout_ms: 500,
@@ -161,7 +161,7 @@ impl Cluster {
 }
 
 impl Cluster {
-    /// Partitions, and the metadata.
+    /// The number of Raft groups: the partitions and the metadata group.
     pub fn groups(&self) -> usize {
         self.placements.lock().len() + 1
     }
@@ -180,7 +180,8 @@ impl Cluster {
         running.get(&(broker.0 as usize))?.node.partition(group)
     }
 
-    /// Whether every replica is open where it belongs, and ends where the others do.
+    /// Whether every assigned replica is open and all replicas of each partition have the same end
+    /// offset.
     pub fn is_settled(&self) -> bool {
         self.placements.lock().iter().all(|placement| {
             let end =
@@ -190,7 +191,7 @@ impl Cluster {
         })
     }
 
-    /// Where every replica stands, for people.
+    /// Describes the state of every replica, for failure messages.
     fn stands(&self) -> String {
         let mut lines = Vec::new();
         for placement in self.placements.lock().iter() {
@@ -231,7 +232,7 @@ impl Cluster {
     }
 }
 
-/// All that one broker does until it is crashed.
+/// Runs one broker until it crashes.
 pub async fn run_broker(cluster: Arc<Cluster>, broker: usize) -> turmoil::Result {
     let metadata = Applied::default();
     let host = Host::Simulated(Arc::new(Running(cluster.machines[&broker].clone())));
@@ -261,7 +262,7 @@ pub async fn run_broker(cluster: Arc<Cluster>, broker: usize) -> turmoil::Result
     }
 }
 
-/// Opens, moves or removes this broker's replica; gives one that is open since now.
+/// Opens, reassigns or removes this broker's replica. Returns the replica if this call opened it.
 async fn see_to(
     cluster: &Arc<Cluster>,
     node: &Arc<Node>,

@@ -1,6 +1,6 @@
-//! Replication alone: brokers with replicas of a few partitions, and clients that propose to them.
-//! One run: brokers and clients, faults for a while, then peace, in which everything must come to
-//! rest and be found as it was acknowledged.
+//! Simulates the replication layer alone: brokers with replicas of a few partitions, and clients
+//! that propose to them. A run injects faults for a while and then heals them. The replicas must
+//! then converge and contain everything that was acknowledged.
 
 mod clients;
 mod cluster;
@@ -11,10 +11,10 @@ use crate::run::{self, Run};
 use crate::world::{Options, RECOVERY_LIMIT, Report, name};
 use cluster::Cluster;
 
-/// Does one run.
+/// Runs one seed.
 ///
 /// # Errors
-/// What must not have been.
+/// Returns the invariant violations.
 pub fn run(options: &Options) -> Result<Report, Vec<String>> {
     let mut random = Random::new(options.seed, 1);
     let brokers = if random.one_in(3) { 5 } else { 3 };
@@ -46,7 +46,7 @@ impl Run<'_, Cluster> {
 
         let before = self.cluster.clients.acknowledged();
         self.until(
-            "every partition takes writes again",
+            "every partition accepts writes again",
             RECOVERY_LIMIT,
             |cluster| {
                 let groups = cluster.clients.acknowledged();
@@ -55,7 +55,7 @@ impl Run<'_, Cluster> {
             },
         )?;
         self.cluster.clients.stop();
-        self.until("all replicas have the same", RECOVERY_LIMIT, |cluster| {
+        self.until("all replicas have converged", RECOVERY_LIMIT, |cluster| {
             let applied = cluster.metadata();
             let mut values = applied.values();
             let first = values.next();

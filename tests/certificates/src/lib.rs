@@ -1,4 +1,4 @@
-//! Authorities and certificates for tests, made anew by each of them.
+//! CAs and certificates that each test generates for itself.
 
 pub use rcgen;
 
@@ -8,34 +8,36 @@ use rcgen::{
 };
 use std::ops::Range;
 
-/// From the first day of a year to the first of another. Now is between them.
+/// The default validity period, from January 1 of one year to January 1 of another. It includes the
+/// present.
 const GOOD: Range<i32> = 2020..2090;
 
-/// This machine, as tests' servers are reached.
+/// The host names under which test servers are reached.
 const HERE: [&str; 3] = ["localhost", "127.0.0.1", "127.0.0.2"];
 
-/// Signs certificates.
+/// A CA that signs certificates.
 pub struct Authority(CertifiedIssuer<'static, KeyPair>);
 
-/// Both as PEM.
+/// A certificate and its key, both in PEM format.
 #[derive(Debug, Clone)]
 pub struct Certified {
-    /// The certificate alone: clients know the authority.
+    /// The certificate without its chain, since clients already trust the CA.
     pub certificate: String,
     pub key: String,
 }
 
 impl Authority {
     /// # Errors
-    /// When the system has no randomness.
+    /// Fails if the system has no source of randomness.
     pub fn new(name: &str) -> Result<Authority, Error> {
         Authority::with(name, |_| {})
     }
 
-    /// As [`Authority::new`], with changed parameters. It signs even if it is then no CA.
+    /// Like [`Authority::new`], with modified parameters. The result signs certificates even if it
+    /// is no longer a CA.
     ///
     /// # Errors
-    /// When the system has no randomness.
+    /// Fails if the system has no source of randomness.
     pub fn with(
         name: &str,
         change: impl FnOnce(&mut CertificateParams),
@@ -47,10 +49,11 @@ impl Authority {
         Ok(Authority(issuer?))
     }
 
-    /// An intermediate CA, valid from the first day of a year to the first of another.
+    /// Issues an intermediate CA, valid from January 1 of `years.start` to January 1 of
+    /// `years.end`.
     ///
     /// # Errors
-    /// When the system has no randomness.
+    /// Fails if the system has no source of randomness.
     pub fn intermediate(&self, name: &str, years: Range<i32>) -> Result<Authority, Error> {
         let mut params = params(name, years, &[])?;
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -58,7 +61,7 @@ impl Authority {
         Ok(Authority(issuer?))
     }
 
-    /// Its own certificate and key.
+    /// The CA's own certificate and key.
     pub fn own(&self) -> Certified {
         Certified {
             certificate: self.pem(),
@@ -66,31 +69,33 @@ impl Authority {
         }
     }
 
-    /// Its own certificate, as PEM.
+    /// The CA's own certificate, in PEM format.
     pub fn pem(&self) -> String {
         self.0.pem()
     }
 
-    /// A certificate for `CN=name,O=Tests`, as a server on this machine, and as a client.
+    /// Issues a certificate for `CN=name,O=Tests`, valid for a server on localhost and for a
+    /// client.
     ///
     /// # Errors
-    /// When the system has no randomness.
+    /// Fails if the system has no source of randomness.
     pub fn certify(&self, name: &str) -> Result<Certified, Error> {
         self.certify_for(name, GOOD)
     }
 
-    /// As [`Authority::certify`], good from the first day of a year to the first of another.
+    /// Like [`Authority::certify`], valid from January 1 of `years.start` to January 1 of
+    /// `years.end`.
     ///
     /// # Errors
-    /// When the system has no randomness.
+    /// Fails if the system has no source of randomness.
     pub fn certify_for(&self, name: &str, years: Range<i32>) -> Result<Certified, Error> {
         self.certify_hosts(name, years, &HERE)
     }
 
-    /// As [`Authority::certify_for`], as a server on other hosts, or on none.
+    /// Like [`Authority::certify_for`], for a server on `hosts`, which may be empty.
     ///
     /// # Errors
-    /// When the system has no randomness.
+    /// Fails if the system has no source of randomness.
     pub fn certify_hosts(
         &self,
         name: &str,
@@ -100,10 +105,10 @@ impl Authority {
         self.sign(leaf_params(name, years, hosts)?, &KeyPair::generate()?)
     }
 
-    /// As [`Authority::certify`], with changed parameters.
+    /// Like [`Authority::certify`], with modified parameters.
     ///
     /// # Errors
-    /// When the system has no randomness.
+    /// Fails if the system has no source of randomness.
     pub fn certify_with(
         &self,
         name: &str,
@@ -114,10 +119,10 @@ impl Authority {
         self.sign(params, &KeyPair::generate()?)
     }
 
-    /// As [`Authority::certify_for`], for the key of an existing certificate.
+    /// Like [`Authority::certify_for`], reusing the key of an existing certificate.
     ///
     /// # Errors
-    /// When the key cannot be parsed.
+    /// Fails if the key cannot be parsed.
     pub fn renew(&self, name: &str, years: Range<i32>, key: &str) -> Result<Certified, Error> {
         self.sign(leaf_params(name, years, &HERE)?, &KeyPair::from_pem(key)?)
     }
@@ -131,7 +136,7 @@ impl Authority {
 }
 
 impl Certified {
-    /// Key and certificate in one text, as Apache Kafka has them.
+    /// The key and the certificate concatenated, as in an Apache Kafka PEM keystore.
     pub fn keystore(&self) -> String {
         format!("{}{}", self.key, self.certificate)
     }

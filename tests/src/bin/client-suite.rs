@@ -1,5 +1,5 @@
-//! Checks what the Rust client promises against the cluster at BOOTSTRAP:
-//! `client-suite BOOTSTRAP [NEEDS,...] [NAME...]`. Prints `pass` and `FAIL` lines.
+//! Tests the Rust client's guarantees against the cluster at BOOTSTRAP: `client-suite BOOTSTRAP
+//! [NEEDS,...] [NAME...]`. Prints `pass` and `FAIL` lines.
 
 use std::process::ExitCode;
 use tidelog_tests::client_suite;
@@ -8,7 +8,7 @@ use tidelog_tests::client_suite;
 async fn main() -> ExitCode {
     let mut args = std::env::args().skip(1);
     let Some(bootstrap) = args.next() else {
-        eprintln!("give the bootstrap servers");
+        eprintln!("missing argument: the bootstrap servers");
         return ExitCode::FAILURE;
     };
     let needs = args

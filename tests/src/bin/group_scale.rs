@@ -1,8 +1,8 @@
-//! Many members of consumer groups that do nothing but be members: how a cluster bears them.
+//! Measures how a cluster copes with many idle consumer group members.
 //!
-//! `group_scale BOOTSTRAP GROUPS MEMBERS PARTITIONS`: forms GROUPS groups of MEMBERS each, whose
-//! leaders spread PARTITIONS over them, lets them send heartbeats for a while, then kills one
-//! member of each group. Prints how long each took, in milliseconds.
+//! `group_scale BOOTSTRAP GROUPS MEMBERS PARTITIONS` forms GROUPS groups of MEMBERS members, whose
+//! leaders assign PARTITIONS partitions. The members send heartbeats for a while, then one member
+//! of each group is killed. Prints the duration of each phase in milliseconds.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -25,11 +25,11 @@ const LIMIT: Duration = Duration::from_secs(120);
 const RETRY: Duration = Duration::from_millis(50);
 const TOPIC: &str = "spread";
 
-/// The generation each member of each group is in; `None` while it is in none.
+/// The generation of each member of each group, or `None` while the member is not in a generation.
 #[derive(Default)]
 struct Board {
     groups: HashMap<usize, Vec<Option<i32>>>,
-    /// When the first member of any group heard of a rebalance.
+    /// When a member of any group first learned of a rebalance.
     heard: Option<Instant>,
 }
 
@@ -76,7 +76,10 @@ impl Member {
         let find = FindCoordinatorRequest::default()
             .with_coordinator_keys(vec![self.group_id().0.clone()]);
         let found = wire.call(&find, 4).await?;
-        let found = found.coordinators.first().context("an answer")?;
+        let found = found
+            .coordinators
+            .first()
+            .context("no coordinator in the response")?;
         if found.error_code != 0 {
             bail!("no coordinator");
         }
@@ -84,7 +87,7 @@ impl Member {
         Wire::connect(address.parse()?).await
     }
 
-    /// Joins, and is a member until the connection or the coordinator is lost.
+    /// Joins the group and sends heartbeats until the connection or the coordinator is lost.
     async fn belong(&mut self) -> Result<()> {
         let mut wire = self.connect().await?;
         loop {
@@ -181,7 +184,7 @@ fn put_topic(bytes: &mut BytesMut) {
     bytes.put_slice(TOPIC.as_bytes());
 }
 
-/// Waits until all living members of each group are in the same generation, above `above`.
+/// Waits until all live members of each group are in the same generation, greater than `above`.
 async fn settled(board: &Shared, above: i32, living: impl Fn(usize) -> bool) -> Result<()> {
     let end = Instant::now() + LIMIT;
     loop {
@@ -197,7 +200,7 @@ async fn settled(board: &Shared, above: i32, living: impl Fn(usize) -> bool) -> 
             return Ok(());
         }
         if Instant::now() > end {
-            bail!("not settled within {LIMIT:?}");
+            bail!("the groups did not stabilize within {LIMIT:?}");
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
@@ -251,7 +254,8 @@ async fn main() -> Result<()> {
     for (_, task) in tasks.iter().filter(|(place, _)| *place == 0) {
         task.abort();
     }
-    // Groups have been through different numbers of generations, one group alone through one.
+    // Different groups are in different generations, so a lower bound works only for a single
+    // group.
     let above = if groups == 1 { before } else { 0 };
     let heard = loop {
         let heard = board.lock().unwrap_or_else(PoisonError::into_inner).heard;
@@ -261,7 +265,7 @@ async fn main() -> Result<()> {
         tokio::time::sleep(Duration::from_millis(5)).await;
     };
     if groups > 1 {
-        // All sessions have run out by then.
+        // The sessions of all killed members have expired by then.
         let noticed = Duration::from_millis(SESSION_MS as u64) + HEARTBEAT;
         tokio::time::sleep(noticed.saturating_sub(killed.elapsed())).await;
     }

@@ -1,13 +1,13 @@
-//! The load that every client is given:
-//! `PROGRAM produce|consume BOOTSTRAP TOPIC RECORDS RECORD_BYTES`.
+//! The workload that every client runs: `PROGRAM produce|consume BOOTSTRAP TOPIC RECORDS
+//! RECORD_BYTES`.
 
-/// Of every topic; record `n` goes to partition `n % PARTITIONS`.
+/// Partitions per topic. Record `n` goes to partition `n % PARTITIONS`.
 pub const PARTITIONS: i32 = 6;
 pub const LINGER_MS: u64 = 5;
 pub const BATCH_BYTES: usize = 128 << 10;
-/// What a producer may hold.
+/// The size of a producer's buffer.
 pub const BUFFER_BYTES: usize = 32 << 20;
-/// What a consumer asks for of one partition at once.
+/// A consumer's fetch size per partition.
 pub const PARTITION_FETCH_BYTES: i32 = 1 << 20;
 
 #[derive(Debug)]
@@ -21,7 +21,7 @@ pub struct Load {
 
 impl Load {
     /// # Panics
-    /// When the command line is another.
+    /// Panics if the command line is invalid.
     pub fn from_args() -> Load {
         let args: Vec<String> = std::env::args().skip(1).collect();
         let [what, bootstrap, topic, records, record_bytes] = &args[..] else {
@@ -40,13 +40,13 @@ impl Load {
         }
     }
 
-    /// The value of every record: not compressed by anybody, so one is as good as many.
+    /// The value of every record. Nothing is compressed, so all records can share one value.
     pub fn value(&self) -> Vec<u8> {
         vec![b'x'; self.record_bytes]
     }
 
     /// # Panics
-    /// When something else came back than was written.
+    /// Panics if the record or byte count differs from the workload's.
     pub fn check(&self, records: u64, bytes: u64) {
         assert_eq!(records, self.records, "records");
         assert_eq!(bytes, self.records * self.record_bytes as u64, "bytes");

@@ -1,4 +1,4 @@
-//! `krafka` under the load. Each record's delivery is awaited.
+//! Runs the workload with `krafka`. Each record's delivery is awaited.
 
 use bytes::Bytes;
 use clients::{BATCH_BYTES, BUFFER_BYTES, LINGER_MS, Load, PARTITION_FETCH_BYTES, PARTITIONS};
@@ -36,7 +36,7 @@ async fn produce(load: &Load, kafka: &Kafka) {
     for number in 0..load.records {
         let partition = (number % PARTITIONS as u64) as i32;
         let record = Record::new(load.topic.as_str(), value.clone()).partition(partition);
-        waiting.push_back(producer.enqueue(record).await.expect("room"));
+        waiting.push_back(producer.enqueue(record).await.expect("buffer space"));
         while let Some(first) = waiting.front_mut()
             && let Some(outcome) = first.now_or_never()
         {
@@ -59,7 +59,7 @@ async fn consume(load: &Load, kafka: &Kafka) {
         .auto_offset_reset(AutoOffsetReset::Earliest)
         .enable_auto_commit(false)
         .max_partition_fetch_bytes(PARTITION_FETCH_BYTES)
-        // As it is, a fetch of small records is cut into pieces of 500.
+        // By default, a fetch of small records is split into polls of 500.
         .max_poll_records(100_000)
         .max_buffered_records(0);
     let consumer = builder.build().await.expect("a consumer");

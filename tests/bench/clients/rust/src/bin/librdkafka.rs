@@ -1,5 +1,5 @@
-//! The `rdkafka` crate under the load: its leanest interfaces, [`BaseProducer`] with a callback for
-//! each record and [`BaseConsumer`].
+//! Runs the workload with the `rdkafka` crate's leanest interfaces: [`BaseProducer`] with a
+//! callback for each record, and [`BaseConsumer`].
 
 use clients::{BATCH_BYTES, BUFFER_BYTES, LINGER_MS, Load, PARTITION_FETCH_BYTES, PARTITIONS};
 use rdkafka::client::ClientContext;
@@ -77,7 +77,7 @@ fn consume(load: &Load) {
             "max.partition.fetch.bytes",
             PARTITION_FETCH_BYTES.to_string(),
         )
-        // As the others do.
+        // The other clients check CRCs too.
         .set(
             "check.crcs",
             std::env::var("CHECK_CRCS").unwrap_or("true".to_owned()),

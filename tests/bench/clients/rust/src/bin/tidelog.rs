@@ -1,4 +1,5 @@
-//! `tidelog-client` under the load. Each record's delivery is awaited, not only the end of all.
+//! Runs the workload with `tidelog-client`. Each record's delivery is awaited, not only the final
+//! flush.
 
 use bytes::Bytes;
 use clients::{BATCH_BYTES, BUFFER_BYTES, LINGER_MS, Load, PARTITION_FETCH_BYTES, PARTITIONS};
@@ -34,7 +35,7 @@ async fn produce(load: &Load) {
     for number in 0..load.records {
         let record = Record::new(topic.clone(), value.clone());
         let record = record.with_partition((number % PARTITIONS as u64) as i32);
-        waiting.push_back(producer.send(record).await.expect("room"));
+        waiting.push_back(producer.send(record).await.expect("buffer space"));
         while let Some(first) = waiting.front_mut()
             && let Some(outcome) = first.now_or_never()
         {
