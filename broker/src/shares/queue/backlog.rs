@@ -65,7 +65,7 @@ impl Queue {
     }
 
     /// Moves past the undeliverable offsets at the start of the backlog. Once retention has deleted
-    /// them, they cannot be told from jobs and would count as lost.
+    /// them, they are indistinguishable from jobs and would count as lost.
     pub fn skip_undeliverable(self: &Arc<Self>) {
         let (_, from) = self.next();
         let end = self.place.partition.log().log_end_offset();
