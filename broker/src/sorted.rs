@@ -1,18 +1,18 @@
-//! A sorted map that is copied often and changed little.
+//! A copy-on-write sorted map that is cloned often and modified rarely.
 
 use std::borrow::Borrow;
 use std::collections::HashSet;
 use std::sync::Arc;
 
-/// A part that would have more is divided.
+/// A part is split when it exceeds this many entries.
 const PART_MAX: usize = 128;
 
 type Part<K, V> = Arc<Vec<(K, V)>>;
 
-/// Copies share all parts but those that have changed since.
+/// Clones share every part that has not been modified.
 #[derive(Debug, Clone)]
 pub struct Sorted<K, V> {
-    /// None is empty; all that is in one comes before all that is in the next.
+    /// No part is empty, and all keys of a part sort before those of the next.
     parts: Vec<Part<K, V>>,
 }
 
@@ -23,7 +23,7 @@ impl<K, V> Default for Sorted<K, V> {
 }
 
 impl<K: Ord, V> Sorted<K, V> {
-    /// The part for a key, and its place there: where it is, or where it would be.
+    /// The part for a key, and the key's index or insertion point in it.
     fn find<Q: Ord + ?Sized>(&self, key: &Q) -> (usize, Result<usize, usize>)
     where
         K: Borrow<Q>,
@@ -59,7 +59,7 @@ impl<K: Ord, V> Sorted<K, V> {
         self.get(key).is_some()
     }
 
-    /// By key.
+    /// Iterates in key order.
     pub fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
         let all = self.parts.iter().flat_map(|part| part.iter());
         all.map(|(key, value)| (key, value))
@@ -81,7 +81,7 @@ impl<K: Ord, V> Sorted<K, V> {
         self.parts.is_empty()
     }
 
-    /// What is in parts that the other one does not share.
+    /// The entries of the parts that are not shared with `other`.
     pub fn outside<'a>(
         &'a self,
         other: &Sorted<K, V>,
@@ -94,7 +94,7 @@ impl<K: Ord, V> Sorted<K, V> {
 }
 
 impl<K: Ord + Clone, V: Clone> Sorted<K, V> {
-    /// The value that it had.
+    /// Returns the previous value.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         let (part, place) = self.find(&key);
         let Some(own) = self.parts.get_mut(part).map(Arc::make_mut) else {
@@ -116,7 +116,7 @@ impl<K: Ord + Clone, V: Clone> Sorted<K, V> {
         None
     }
 
-    /// The value that it had.
+    /// Returns the removed value.
     pub fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
@@ -135,7 +135,7 @@ impl<K: Ord + Clone, V: Clone> Sorted<K, V> {
 
 impl<K: Ord, V: PartialEq> PartialEq for Sorted<K, V> {
     fn eq(&self, other: &Sorted<K, V>) -> bool {
-        // What they share is the same, wherever it is divided.
+        // Shared parts are equal, so only the rest is compared, regardless of where it is split.
         self.outside(other).eq(other.outside(self))
     }
 }

@@ -1,4 +1,4 @@
-//! How a broker starts and stops.
+//! Broker startup and shutdown.
 
 use crate::background;
 use crate::boxed;
@@ -49,9 +49,9 @@ use tidelog_replication::{Node, NodeConfig, PeerAddress, PeerTls};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-/// How long a clean stop tries to hand leadership over.
+/// How long a graceful shutdown tries to transfer leadership.
 const HAND_OVER_MS: u64 = 5_000;
-/// How long it waits for the last lines of the audit log.
+/// How long shutdown waits for the audit log to be flushed.
 const AUDIT_CLOSE_LIMIT: Duration = Duration::from_secs(2);
 
 /// A broker and its listeners.
@@ -60,13 +60,13 @@ pub struct RunningBroker {
     clients: Clients,
     cleaner: Cleaner,
     stop: watch::Sender<bool>,
-    /// Set when the broker cannot go on.
+    /// Set on a fatal error.
     failed: watch::Receiver<Option<String>>,
 }
 
 impl RunningBroker {
-    /// Starts a broker, whose port for HTTP has `pages` beside the broker's own. Every port is bound
-    /// before anything on disk is touched.
+    /// Starts a broker. Its HTTP listener serves `pages` in addition to the broker's own endpoints.
+    /// All ports are bound before anything on disk is touched.
     #[boxed]
     pub async fn start(
         config: BrokerConfig,
@@ -92,7 +92,7 @@ impl RunningBroker {
         Ok(running)
     }
 
-    /// As [`RunningBroker::start`], on another host and without HTTP.
+    /// Like [`RunningBroker::start`], but on the given host and without HTTP.
     #[boxed]
     pub async fn start_on(host: Host, config: BrokerConfig) -> Result<RunningBroker, StartError> {
         let (listeners, endpoints) = listener::bind(&host.network(), &config).await?;
@@ -257,7 +257,7 @@ impl RunningBroker {
         })
     }
 
-    /// Waits until the broker cannot go on, and says why.
+    /// Waits for a fatal error and returns its description.
     pub async fn failed(&mut self) -> String {
         match self.failed.wait_for(Option::is_some).await {
             Ok(reason) => reason.clone().unwrap_or_default(),
@@ -265,13 +265,14 @@ impl RunningBroker {
         }
     }
 
-    /// Hands leadership over, stops listening and closes everything.
+    /// Transfers leadership, stops listening and closes everything.
     #[boxed]
     pub async fn stop(self) {
-        // Leadership first, while clients are still told where it goes.
+        // Transfer leadership first, while clients can still learn the new leaders from this
+        // broker.
         self.broker.cluster.node.hand_over(HAND_OVER_MS).await;
         let _ = self.stop.send(true);
-        // The cleaners are among those who wait.
+        // This also unblocks the cleaner threads.
         self.broker.cluster.node.stop_waiting();
         let cleaner = self.cleaner;
         let _ = self
@@ -289,7 +290,7 @@ impl RunningBroker {
     }
 }
 
-/// The TLS of the ports for other brokers and for HTTP, and what speaks it to other brokers.
+/// The TLS contexts of the peer and HTTP listeners, and the TLS settings for peer connections.
 fn tls_of_ports(config: &BrokerConfig) -> Result<(Vec<Arc<Tls>>, Option<PeerTls>), StartError> {
     let refused = |error: TlsError| StartError::Refused(error.to_string());
     let (peers, peer_tls) = Tls::of_peers(config).map_err(refused)?.unzip();
@@ -299,8 +300,8 @@ fn tls_of_ports(config: &BrokerConfig) -> Result<(Vec<Arc<Tls>>, Option<PeerTls>
     let is_open = peer_tls.as_ref().is_none_or(|tls| tls.takes_plain_text);
     if is_open && peer.is_ok_and(|address| !address.is_loopback()) {
         tracing::warn!(
-            "whoever reaches peer.listener, {}, passes for a broker: let only a closed network \
-             reach it, or set peer.tls to require",
+            "peer.listener {} is unauthenticated, so any host that reaches it can act as a \
+             broker: restrict it to a trusted network, or set peer.tls to require",
             config.fixed.peer_listener
         );
     }
@@ -341,7 +342,7 @@ fn node_config(config: &BrokerConfig, data_dir: &DataDir, tls: Option<PeerTls>) 
     }
 }
 
-/// Ends a broker that the others refuse for good.
+/// Shuts down a broker that its peers have permanently rejected.
 async fn end_if_unwelcome(
     cluster: Arc<Cluster>,
     fail: watch::Sender<Option<String>>,
@@ -356,7 +357,7 @@ async fn end_if_unwelcome(
     }
 }
 
-/// Ends a broker that was taken out of the cluster, for good.
+/// Shuts down a broker that has been unregistered from the cluster.
 async fn end_if_retired(
     cluster: Arc<Cluster>,
     mut changed: watch::Receiver<u64>,
@@ -367,7 +368,7 @@ async fn end_if_retired(
         changed.borrow_and_update();
         if cluster.metadata.load().retired.contains(&cluster.id) {
             let _ = fail.send(Some(
-                "this broker was unregistered: the cluster goes on without it".to_owned(),
+                "this broker was unregistered and is no longer part of the cluster".to_owned(),
             ));
             return;
         }

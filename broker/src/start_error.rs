@@ -1,14 +1,14 @@
-//! What keeps a broker from starting.
+//! Startup errors.
 
 use crate::data_dir::DataDirError;
 use tidelog_replication::ReplicationError;
 
-/// Why a broker does not start.
+/// Why a broker failed to start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     #[error(transparent)]
     DataDir(#[from] DataDirError),
-    /// The cause is in the text, and so not the error's source, which would be printed once more.
+    /// The cause is part of the message instead of the error's source, which would print it twice.
     #[error("cannot listen on {address} ({setting}): {cause}; is another broker running there?")]
     Listen {
         setting: &'static str,

@@ -1,8 +1,8 @@
-//! Share sessions: a member names its partitions at a broker once, later only what changes.
+//! Share sessions. A member sends its partitions to a broker once, and afterwards only the changes.
 //!
-//! The rules are Kafka's: a session belongs to a group and a member id, its first request has epoch
-//! 0, the others count from 1, and −1 ends it. It lives as long as the connection that has used it
-//! last; then all that its member has in hand goes back ([`hands`]). [`poll`] waits for records.
+//! As in Kafka, a session belongs to a group and a member id. Its first request has epoch 0, later
+//! ones count from 1, and −1 closes it. It lives as long as the connection that last used it; then
+//! the member's acquired records are released ([`release`]). [`poll`] waits for records.
 
 mod hands;
 pub mod poll;
@@ -20,23 +20,23 @@ use tokio::time::Instant;
 
 pub use super::in_hand::Place;
 
-/// Epochs with a meaning of their own.
+/// The epochs that open and close a session.
 pub const FIRST_EPOCH: i32 = 0;
 pub const LAST_EPOCH: i32 = -1;
 
-/// Partitions of all sessions together: they take memory, whether they exist or not.
+/// Maximum number of partitions across all sessions. They use memory even if they do not exist.
 const PLACES_MAX: usize = 1_000_000;
 
-/// Why a request has no session.
+/// Why a request cannot use a share session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SessionError {
-    #[error("there is no such share session")]
+    #[error("share session not found")]
     NotFound,
-    #[error("that is not the next request of the share session")]
+    #[error("invalid share session epoch")]
     WrongEpoch,
     #[error(
-        "there are as many share sessions as group.share.max.share.sessions allows, or they have \
-         too many partitions"
+        "share session limit reached: too many sessions (group.share.max.share.sessions) or \
+         too many partitions in them"
     )]
     LimitReached,
 }
@@ -50,25 +50,25 @@ struct Key {
 /// One member's session.
 pub struct ShareSession<C = Connection> {
     key: Key,
-    /// Later ones have higher numbers.
+    /// Increases with each new session.
     number: u64,
     opened: Instant,
     has_acknowledged: AtomicBool,
     state: Mutex<State<C>>,
     over: watch::Sender<bool>,
     hands: Arc<Hands>,
-    /// How many partitions all sessions have.
+    /// The number of partitions across all sessions.
     places_of_all: Arc<AtomicUsize>,
 }
 
 struct State<C> {
-    /// That of the next request.
+    /// The epoch expected in the next request.
     epoch: i32,
-    /// Which has used it last.
+    /// The connection that last used the session.
     connection: Weak<C>,
-    /// In the order in which they are asked for records.
+    /// In fetch order.
     places: Vec<Place>,
-    /// Those of which the member knows that they cannot be served.
+    /// Partitions whose error has already been reported to the member.
     failed: BTreeSet<Place>,
 }
 
@@ -90,19 +90,19 @@ impl<C> ShareSession<C> {
         self.opened
     }
 
-    /// Its partitions, in the order in which they are asked for records.
+    /// The session's partitions, in fetch order.
     pub fn places(&self) -> Vec<Place> {
         self.state.lock().places.clone()
     }
 
-    /// Those that gave records go to the end, so that the others have their turn.
+    /// Moves the partitions that returned records to the end, for fairness.
     pub fn had_their_turn(&self, gave: &BTreeSet<Place>) {
         let places = &mut self.state.lock().places;
         places.sort_by_key(|place| gave.contains(place));
     }
 
-    /// Remembers that the member hears of partitions that cannot be served. Whether it did not know
-    /// that of one of them.
+    /// Records the partitions whose errors are being reported. Returns whether any of them is new
+    /// to the member.
     pub fn hears_of_failed(&self, failed: BTreeSet<Place>) -> bool {
         let known = &mut self.state.lock().failed;
         let is_news = !failed.is_subset(known);
@@ -118,10 +118,10 @@ impl<C> ShareSession<C> {
         *self.over.borrow()
     }
 
-    /// Waits for its end.
+    /// Waits until the session ends.
     pub async fn ended(&self) {
         let mut over = self.over.subscribe();
-        // The sender is here.
+        // Cannot fail, because `self` holds the sender.
         let _ = over.wait_for(|over| *over).await;
     }
 
@@ -129,7 +129,7 @@ impl<C> ShareSession<C> {
         self.over.send_replace(true);
     }
 
-    /// Partitions are added, then forgotten.
+    /// Adds `added`, then removes `forgotten`.
     fn change(
         &self,
         state: &mut State<C>,
@@ -181,7 +181,7 @@ impl<C> Default for Sessions<C> {
     }
 }
 
-/// Who asks.
+/// The group, member and connection of a request.
 pub struct Asker<'a, C = Connection> {
     pub group: &'a str,
     pub member: &'a str,
@@ -198,7 +198,7 @@ impl<C> Asker<'_, C> {
 }
 
 impl<C> Sessions<C> {
-    /// How many there are.
+    /// The number of sessions.
     pub fn len(&self) -> usize {
         self.all.lock().len()
     }
@@ -207,11 +207,11 @@ impl<C> Sessions<C> {
         self.len() == 0
     }
 
-    /// A new session, in place of the one that the member may have. What is in the member's hands
-    /// has to go back before it gets records.
+    /// Opens a session, replacing the member's previous one. The member's acquired records must be
+    /// released before it fetches.
     ///
     /// # Errors
-    /// When there are `max` of others, or too many partitions.
+    /// Fails if other members have `max` sessions, or there are too many partitions.
     pub fn open(
         &self,
         asker: &Asker<'_, C>,
@@ -221,7 +221,7 @@ impl<C> Sessions<C> {
         let key = asker.key();
         let mut all = self.all.lock();
         if all.len() >= max && !all.contains_key(&key) {
-            // A connection that broke off in the middle of something has not said goodbye.
+            // Evict the sessions of connections that were dropped without cleanup.
             all.retain(|_, session| session.is_over() || session.is_connected());
             if all.len() >= max {
                 return Err(SessionError::LimitReached);
@@ -251,11 +251,11 @@ impl<C> Sessions<C> {
         Ok(session)
     }
 
-    /// The session of a request that is not its first one; `LAST_EPOCH` is right at any time.
-    /// Partitions are added, then forgotten.
+    /// Returns the session for a follow-up request, after adding `added` and removing `forgotten`.
+    /// `LAST_EPOCH` is always valid.
     ///
     /// # Errors
-    /// When there is none, the request is not its next one, or there are too many partitions.
+    /// Fails if there is no session, the epoch is wrong, or there are too many partitions.
     pub fn next(
         &self,
         asker: &Asker<'_, C>,
@@ -279,8 +279,8 @@ impl<C> Sessions<C> {
         Ok(session)
     }
 
-    /// Ends the sessions that `connection` has used last. They are forgotten once what is in hand
-    /// has gone back.
+    /// Ends the sessions that `connection` used last. They are removed once their records have been
+    /// released.
     fn end_of(&self, connection: &Arc<C>) -> Vec<Arc<ShareSession<C>>> {
         let all = self.all.lock();
         if all.is_empty() {
@@ -304,7 +304,7 @@ impl<C> Sessions<C> {
     }
 }
 
-/// The epoch after this one; 0 and −1 keep their meanings.
+/// The next epoch. Wraps to 1, because 0 and −1 are reserved.
 fn following(epoch: i32) -> i32 {
     if epoch == i32::MAX { 1 } else { epoch + 1 }
 }

@@ -1,4 +1,4 @@
-//! Queues of a whole broker, without the protocol before them.
+//! Tests share partitions in a running broker, bypassing the Kafka protocol layer.
 
 use super::*;
 use crate::RunningBroker;
@@ -32,7 +32,7 @@ struct World {
 
 impl World {
     async fn start(set: &[&str]) -> World {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let mut settings = vec![
             format!("data.dir={}", folder.path().display()),
             "listeners=127.0.0.1:0".to_owned(),
@@ -87,7 +87,7 @@ impl World {
 
 async fn take(queue: &Arc<Queue>, member: &str) -> Vec<(i64, i64, u16)> {
     let acquired = queue.acquire(&Arc::from(member), SOME).await;
-    let acquired = acquired.expect("a hand-out");
+    let acquired = acquired.expect("an acquisition");
     let ranges = acquired.ranges.iter();
     ranges
         .map(|range| (range.first, range.last, range.deliveries))
@@ -99,7 +99,7 @@ fn all_of(first: i64, last: i64, kind: AcknowledgeType) -> [Acknowledgement; 1] 
     [Acknowledgement { first, last, types }]
 }
 
-/// Looks until there is something, as a long poll does.
+/// Retries until records are acquired, as a long poll does.
 async fn wait_and_take(queue: &Arc<Queue>, member: &str) -> Vec<(i64, i64, u16)> {
     let deadline = tokio::time::Instant::now() + LIMIT;
     loop {
@@ -110,7 +110,7 @@ async fn wait_and_take(queue: &Arc<Queue>, member: &str) -> Vec<(i64, i64, u16)>
             return taken;
         }
         let changed = tokio::time::timeout_at(deadline, waiter.notified()).await;
-        changed.expect("something to hand out");
+        changed.expect("records become available");
     }
 }
 
@@ -118,7 +118,7 @@ async fn wait_and_take(queue: &Arc<Queue>, member: &str) -> Vec<(i64, i64, u16)>
 async fn records_go_to_one_member_until_it_is_done_with_them() {
     let world = World::start(&[]).await;
     world.produce(3).await;
-    // By default a group begins at the end.
+    // By default a group starts at the log end.
     let queue = world.queue().await;
     assert_eq!(take(&queue, "ann").await, []);
     let waiting = tokio::spawn({
@@ -126,12 +126,12 @@ async fn records_go_to_one_member_until_it_is_done_with_them() {
         async move { wait_and_take(&queue, "ann").await }
     });
     world.produce(5).await;
-    assert_eq!(waiting.await.expect("handed out"), [(3, 7, 1)]);
+    assert_eq!(waiting.await.expect("acquired"), [(3, 7, 1)]);
     assert_eq!(take(&queue, "ben").await, []);
 
     let accepted = queue.acknowledge("ann", &all_of(3, 4, AcknowledgeType::Accept));
     assert_eq!(accepted.await, Ok(()));
-    // Once more does no harm, but others have no say.
+    // Repeating an acknowledgement is harmless, but other members cannot acknowledge.
     let again = queue.acknowledge("ann", &all_of(3, 4, AcknowledgeType::Accept));
     assert_eq!(again.await, Ok(()));
     let others = queue.acknowledge("ben", &all_of(5, 5, AcknowledgeType::Accept));
@@ -177,11 +177,11 @@ async fn a_queue_that_others_decide_for_is_made_anew_with_all_it_knew() {
     let waiter = Arc::new(Notify::new());
     queue.notify_on_change(&waiter);
     let lost = queue.acknowledge("ann", &all_of(1, 1, AcknowledgeType::Accept));
-    // As a client does that has waited for too long: that is lost as well.
+    // A client's retry after a timeout is lost as well.
     let again = queue.acknowledge("ann", &all_of(1, 1, AcknowledgeType::Accept));
     assert_eq!(again.await, Err(ShareError::Lost));
     assert_eq!(lost.await, Err(ShareError::Lost));
-    // Who waits hears of it.
+    // Waiters are notified.
     tokio::time::timeout(LIMIT, waiter.notified())
         .await
         .expect("notified");
@@ -200,10 +200,10 @@ async fn a_queue_that_others_decide_for_is_made_anew_with_all_it_knew() {
     world.running.stop().await;
 }
 
-/// The group's progress as it is replicated: its start, and how many changes that took.
+/// The group's replicated start offset and its number of changes.
 fn replicated(world: &World) -> (i64, u64) {
     let progress = world.partition().log().share_progress(GROUP);
-    let progress = progress.expect("the group has begun");
+    let progress = progress.expect("the group is initialized");
     (progress.start, progress.version.changes)
 }
 
@@ -215,7 +215,7 @@ async fn acknowledgements_are_written_with_the_next_hand_out() {
     let take_one = async || {
         let one = Appetite { records: 1, ..SOME };
         let acquired = queue.acquire(&Arc::from("ann"), one).await;
-        acquired.expect("a hand-out").ranges[0].first
+        acquired.expect("an acquisition").ranges[0].first
     };
     let done = |offset| {
         let said = all_of(offset, offset, AcknowledgeType::Accept);
@@ -223,26 +223,30 @@ async fn acknowledgements_are_written_with_the_next_hand_out() {
     };
     assert_eq!(take_one().await, 0);
     let (first, _) = done(0);
-    assert_eq!(queue.standing().start, 1, "it counts at once");
+    assert_eq!(
+        queue.standing().start,
+        1,
+        "the acknowledgement takes effect at once"
+    );
     assert_eq!(take_one().await, 1);
     assert_eq!(first.now_or_never(), Some(Ok(())), "both are one change");
     assert_eq!(replicated(&world), (1, 2));
 
-    // Somebody is about to wait for it.
+    // An explicit flush writes the acknowledgement.
     let (second, unwritten) = done(1);
-    let unwritten = unwritten.expect("aside");
+    let unwritten = unwritten.expect("deferred");
     unwritten.write();
     unwritten.write();
     assert_eq!(second.await, Ok(()));
     assert_eq!(replicated(&world), (2, 3));
 
-    // Nobody does, and nothing is handed out.
+    // Without a flush or an acquisition, the timer writes it.
     assert_eq!(take_one().await, 2);
     let (third, _) = done(2);
     assert_eq!(tokio::time::timeout(LIMIT, third).await, Ok(Ok(())));
     assert_eq!(replicated(&world), (3, 5));
 
-    // What others are to get does not wait, and neither does who repeats itself.
+    // Releases and repeated acknowledgements are not deferred.
     assert_eq!(take_one().await, 3);
     let back = all_of(3, 3, AcknowledgeType::Release);
     let (back, unwritten) = queue.acknowledge_aside("ann", &back);
@@ -254,7 +258,7 @@ async fn acknowledgements_are_written_with_the_next_hand_out() {
     assert!(unwritten.is_none());
     assert_eq!((again.await, fourth.await), (Ok(()), Ok(())));
 
-    // A queue that others decide for loses it.
+    // A deferred acknowledgement is lost if the group is taken over.
     assert_eq!(take_one().await, 4);
     let (fifth, _) = done(4);
     let taken_over = take_over(&world.partition(), GROUP).await;
@@ -290,7 +294,7 @@ async fn a_group_begins_where_it_is_told_to_and_offers_again_what_it_is_asked_fo
     assert_eq!(shares.begin_at(topic, 0, GROUP, 2).await, Ok(()));
     let view = || {
         let view = shares.find(topic, 0, GROUP).expect("led here");
-        view.expect("begun")
+        view.expect("initialized")
     };
     assert_eq!((view().status().start, view().status().lag), (2, 4));
     let moved = world.partition().propose_log_start(3).await;
@@ -302,7 +306,7 @@ async fn a_group_begins_where_it_is_told_to_and_offers_again_what_it_is_asked_fo
     assert_eq!(take(&queue, "ann").await, [(3, 5, 1)]);
     let accepted = queue.acknowledge("ann", &all_of(3, 5, AcknowledgeType::Accept));
     assert_eq!(accepted.await, Ok(()));
-    // Also through a queue that was only looked at.
+    // Redelivery also works through a read-only view.
     let gone = view.offer_again(&[5, 3, 1, 17]).await;
     assert_eq!(gone, Ok(vec![1, 17]));
     assert_eq!(take(&queue, "ann").await, [(3, 3, 1), (5, 5, 1)]);
@@ -330,7 +334,7 @@ async fn many_members_at_once_get_each_record_once() {
             let mut had = Vec::new();
             loop {
                 let acquired = queue.acquire(&Arc::from(&*member), SOME).await;
-                let acquired = acquired.expect("a hand-out");
+                let acquired = acquired.expect("an acquisition");
                 if acquired.ranges.is_empty() {
                     return had;
                 }
@@ -354,7 +358,7 @@ async fn many_members_at_once_get_each_record_once() {
     had.sort_unstable();
     assert_eq!(had, (0..140).collect::<Vec<i64>>());
     let progress = world.partition().log().share_progress(GROUP);
-    let progress = progress.expect("the group has begun");
+    let progress = progress.expect("the group is initialized");
     assert_eq!(
         (progress.start, progress.len(), progress.tally.acknowledged),
         (140, 0, 140)
@@ -366,7 +370,7 @@ async fn many_members_at_once_get_each_record_once() {
 async fn a_queue_that_cannot_be_opened_keeps_nobody_waiting_and_leaves_nothing() {
     let world = World::start(&[]).await;
     let (shares, topic) = (world.shares(), &world.topic);
-    // Whoever asked for it has gone.
+    // The request is cancelled while opening.
     assert!(shares.open(topic, 0, GROUP).now_or_never().is_none());
     assert!(shares.queues.lock().is_empty());
 

@@ -1,10 +1,10 @@
-//! Metrics of clients (KIP-714): what clients are asked for, and what they have sent, for
-//! `/metrics`.
+//! Client metrics (KIP-714): the subscriptions sent to clients, and the metrics they push, which
+//! are exposed on `/metrics`.
 //!
-//! [`wanted`] says what is wanted of a client, by the subscriptions in the metadata; [`pace`] when
-//! it may ask and send; [`otlp`] is what it sends, [`series`] what becomes of it, and [`clients`]
-//! knows all that of each. Clients choose a broker and may change it, so brokers share nothing of
-//! this.
+//! [`subscriptions`] matches a client against the subscriptions in the metadata, [`rate_limit`]
+//! enforces the push interval, [`otlp`] defines the payload, [`series`] converts it, and
+//! [`clients`] holds the state of each client. A client picks a broker and may switch, so brokers
+//! share none of this state.
 
 mod clients;
 pub(crate) mod otlp;
@@ -37,27 +37,27 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-/// How often silent clients are looked for.
+/// Interval between scans for inactive clients.
 const PAUSE: Duration = Duration::from_secs(10);
 
-/// A client's instance id as Kafka's clients and tools write it.
+/// A client instance id in the format of Kafka's clients and tools.
 fn instance(id: Uuid) -> String {
     URL_SAFE_NO_PAD.encode(id)
 }
 
-/// The metrics of the clients that send them to this broker.
+/// The metrics that clients have pushed to this broker.
 pub struct Telemetry {
     /// `telemetry.max.bytes`.
     pub bytes_max: i32,
     series_max: usize,
     metadata: Arc<ArcSwap<MetadataImage>>,
     clients: Mutex<Clients>,
-    /// Held while something is read, as it may take thirty times its bytes then: one at a time.
+    /// Serializes decoding, because a decoded payload may take thirty times its size in memory.
     reading: tokio::sync::Mutex<()>,
     left_out: AtomicU64,
 }
 
-/// For metrics of the broker's own.
+/// Counts for the broker's own metrics.
 pub struct Counts {
     pub clients: u64,
     pub series: u64,
@@ -76,25 +76,25 @@ impl Telemetry {
         }
     }
 
-    /// The clients, with the subscriptions that there are now.
+    /// The clients, updated with the current subscriptions.
     fn clients(&self) -> MutexGuard<'_, Clients> {
         let mut clients = self.clients.lock();
         clients.update(&self.metadata.load());
         clients
     }
 
-    /// What is wanted of a client that asks.
+    /// Returns the subscription for a client.
     ///
     /// # Errors
-    /// When it asks too early.
+    /// Fails if the client requests it too early.
     pub fn ask(&self, id: Uuid, origin: &Origin) -> Result<Wanted, ResponseError> {
         self.clients().ask(id, origin, Instant::now())
     }
 
-    /// Takes what a client sends.
+    /// Accepts a client's pushed metrics.
     ///
     /// # Errors
-    /// When it is not wanted, or cannot be read.
+    /// Fails if the push is not allowed by the subscription or cannot be decoded.
     pub async fn push(
         &self,
         push: &PushTelemetryRequest,
@@ -117,14 +117,10 @@ impl Telemetry {
         bytes_max: usize,
     ) -> Result<(), ResponseError> {
         let id = push.client_instance_id;
-        // It tells the client to send nothing any more, so somebody should know.
+        // Logged because this error makes the client stop pushing.
         let unreadable = |error: &dyn Display| {
             let (client, instance) = (&origin.client_id, instance(id));
-            tracing::warn!(
-                client,
-                instance,
-                "metrics of a client cannot be read: {error}"
-            );
+            tracing::warn!(client, instance, "cannot decode client metrics: {error}");
             ResponseError::InvalidRecord
         };
         let codec = Compression::from_id(push.compression_type.into())
@@ -156,13 +152,13 @@ impl Telemetry {
         }
     }
 
-    /// Writes what clients have sent in OpenMetrics' text form.
+    /// Appends the client metrics in the OpenMetrics text format.
     pub fn render(&self, text: &mut String) {
         let clients = self.clients.lock().series();
         series::render(&clients, text);
     }
 
-    /// Lets go of silent clients until `stop`.
+    /// Expires inactive clients until `stop` is set.
     pub async fn run(self: Arc<Self>, mut stop: watch::Receiver<bool>) {
         loop {
             tokio::select! {

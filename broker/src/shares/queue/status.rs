@@ -1,15 +1,15 @@
-//! How a queue is, for who asks.
+//! The status report of a share partition.
 
 use super::{Queue, QueueRun, QueueStatus};
 use crate::partitions::read::read_batches;
 use tidelog_storage::batch::BatchHeader;
 use tidelog_storage::log::{PartitionLog, ShareState};
 
-/// Runs that are told of.
+/// Maximum number of runs in a status.
 const RUNS_MAX: usize = 100;
 
 impl Queue {
-    /// The complete status, for which the start of the backlog is read.
+    /// The complete status. Reads the start of the backlog from the log.
     pub fn status(&self) -> QueueStatus {
         let log = self.place.partition.log();
         let (log_start, log_end) = (log.log_start_offset(), log.log_end_offset());
@@ -25,7 +25,7 @@ impl Queue {
         status
     }
 
-    /// The status as far as it is in memory.
+    /// The part of the status that is known without reading the log.
     #[cfg(test)]
     pub fn standing(&self) -> QueueStatus {
         self.standing_at(self.place.partition.log().log_end_offset())
@@ -72,7 +72,7 @@ impl Queue {
         }
     }
 
-    /// Whether something was given back, and the first offset that nobody has had.
+    /// Whether any released records exist, and the first offset that has never been acquired.
     pub fn next(&self) -> (bool, i64) {
         let state = self.state.lock();
         let progress = state.progress();
@@ -80,7 +80,7 @@ impl Queue {
     }
 }
 
-/// When the record at `offset` was written, as its batch says.
+/// The maximum timestamp of the batch that contains `offset`.
 fn written_ms(log: &PartitionLog, offset: i64) -> Option<i64> {
     let read = read_batches(log, offset, offset + 1, 0, true).0.ok()?;
     let header = BatchHeader::parse(read.slices.first()?).ok()?;

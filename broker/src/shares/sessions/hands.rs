@@ -1,5 +1,5 @@
-//! How what members have in hand goes back at the end of a session. One may end while its member is
-//! just being handed records, and the next one begin at once.
+//! Releases a member's acquired records when its session ends. A session may end during an
+//! acquisition, and the next one may start immediately.
 
 use super::{Connection, Place, ShareSession};
 use crate::shares::dead_letters::Source;
@@ -11,16 +11,16 @@ use std::sync::atomic::Ordering;
 use tokio::sync::MutexGuard;
 
 impl ShareSession {
-    /// For who hands out records; `None` when the session is over. What is decided until the guard
-    /// is dropped goes back when the session ends, of partitions that were [reached
-    /// into](InHand::reach_into) before.
+    /// Locks the member's acquired partitions for an acquisition. Returns `None` if the session has
+    /// ended. Records acquired while the guard is held are released when the session ends, provided
+    /// that their partition was [tracked](InHand::reach_into) first.
     pub async fn hands(&self) -> Option<MutexGuard<'_, InHand>> {
         let hands = self.hands.hold().await;
         let is_over = self.is_over() || hands.session > self.number;
         (!is_over).then_some(hands)
     }
 
-    /// For queues that give it something while it waits.
+    /// A handle for early acquisitions while the member waits.
     pub fn reach(&self) -> Reach {
         Reach {
             hands: self.hands.clone(),
@@ -40,8 +40,8 @@ enum Ending {
 }
 
 impl Shares {
-    /// Takes back what the member of a new session has in hand, also what another broker gave it
-    /// that led before.
+    /// Releases the records that a new session's member still holds, including those acquired from
+    /// a previous leader.
     pub async fn begin_session(self: &Arc<Self>, session: &ShareSession) {
         self.take_back(session, session.places(), Ending::Lost)
             .await;
@@ -62,7 +62,7 @@ impl Shares {
         self.sessions.forget(session);
     }
 
-    /// Ends the sessions of a connection that is over.
+    /// Ends the sessions of a closed connection.
     pub fn end_connection(self: &Arc<Self>, connection: &Arc<Connection>) {
         for session in self.sessions.end_of(connection) {
             let shares = self.clone();
@@ -77,11 +77,11 @@ impl Shares {
         }
         hands.session = session.number;
         hands.places.extend(also);
-        // Some have to be taken over first: all at once.
+        // Open the share partitions concurrently, because some must be taken over first.
         let places = hands.places.iter();
         let queues = join_all(places.map(|place| self.begun(*place, session.group()))).await;
         let queues = queues.into_iter().flatten().flatten();
-        // That counts from here on.
+        // The release takes effect here, before it is committed.
         let taken_back: Vec<_> = queues
             .map(|queue| match ending {
                 Ending::Closed => {
@@ -93,14 +93,14 @@ impl Shares {
             .collect();
         hands.places.clear();
         drop(hands);
-        // Where that fails another broker leads, and lets their locks end.
+        // If this fails, another broker is the leader and lets the locks expire.
         let _ = join_all(taken_back).await;
     }
 
-    /// The queue of a group in a partition; `None` where it has not begun.
+    /// The share partition of a group, or `None` if the group is not initialized there.
     ///
     /// # Errors
-    /// When this broker does not lead the partition.
+    /// Fails if this broker does not lead the partition.
     pub async fn begun(
         self: &Arc<Self>,
         (topic, partition): Place,

@@ -1,4 +1,4 @@
-//! Hands out records to a member, and waits for some.
+//! The long poll of a share fetch: acquires records for a member, and waits if there are none.
 
 use super::{Place, ShareSession};
 use crate::partitions::find::{PartitionError, find_led};
@@ -15,20 +15,21 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// What a member wants of all its partitions together.
+/// The parameters of a fetch, across all its partitions.
 pub struct Terms<'a> {
-    /// How long it waits for `bytes_min`.
+    /// How long to wait for `min_bytes`.
     pub wait: Duration,
     pub bytes_min: usize,
     pub bytes_max: usize,
     pub records_max: usize,
-    /// Never more records than that, even where a batch has more.
+    /// Never exceed `max_records`, even if that splits a batch.
     pub strictly: bool,
-    /// Whoever has used up a quota gets nothing, as it could not be sent.
+    /// A client that has exceeded its quota acquires nothing, because the records could not be
+    /// sent.
     pub bill: Option<&'a Bill>,
-    /// What came with the request: the answer waits for that, too.
+    /// Acknowledgements from the same request. The response waits for their commit too.
     pub unwritten: &'a [Unwritten],
-    /// Partitions of the session that the member hears of as it may not read them.
+    /// Partitions of the session that the member is not authorized to read.
     pub refused: BTreeSet<Place>,
 }
 
@@ -43,15 +44,15 @@ impl Terms<'_> {
     }
 }
 
-/// Of one partition, where there is anything to tell.
+/// The result for a partition that has records or an error.
 pub type Handed = (Place, Result<Acquired, ShareError>);
 
 type Opened = (Place, Result<Arc<Queue>, ShareError>);
 
 impl Shares {
-    /// Hands out what there is in `places`, in that order. Waits until there is something, or an
-    /// error that the member does not know, or no time left. While it waits the member has nothing
-    /// in hand of what it was not sent. Also says for how long there was nothing to do but to wait.
+    /// Acquires records from `partitions`, in that order. Waits until there are records, there is a
+    /// new error, or the time is up. While waiting, the member holds no records that it has not
+    /// been sent. Also returns the time spent waiting.
     pub async fn poll(
         self: &Arc<Self>,
         session: &ShareSession,
@@ -60,7 +61,7 @@ impl Shares {
     ) -> (Vec<Handed>, Duration) {
         let deadline = Instant::now() + terms.wait;
         let mut waited = Duration::ZERO;
-        // Where it stood when it was called.
+        // The registration through which the member was last woken.
         let mut called: Option<InLine> = None;
         loop {
             let opened = places.iter().map(|place| self.open_for(session, *place));
@@ -120,7 +121,7 @@ impl Shares {
         (place, queue)
     }
 
-    /// One look at all partitions.
+    /// Makes one acquisition pass over all partitions.
     async fn hand_out(
         &self,
         session: &ShareSession,
@@ -142,8 +143,8 @@ impl Shares {
                 }
             };
             if hands.reach_into(place) {
-                // What another broker gave it that led before: its member has lost that. It counts
-                // from here on.
+                // Release the records that the member acquired from a previous leader, because it
+                // no longer has them. This takes effect at once.
                 drop(queue.release(session.member()));
             }
             if records == 0 || bytes == 0 {
@@ -172,13 +173,13 @@ impl Shares {
         if !decided.is_empty() {
             terms.unwritten.iter().for_each(Unwritten::write);
         }
-        // All are on their way already: this takes as long as one.
+        // All proposals are already in flight, so this takes as long as one.
         let deadline = Instant::now() + COMMITTED_WITHIN;
         for (place, queue, acquired, committed) in decided {
             let committed = in_time(session, &queue, &acquired.ranges, committed, deadline).await;
             handed.push((place, committed.map(|()| acquired)));
         }
-        // What it had in hand has gone back.
+        // If the session has ended, its records have been released.
         if session.is_over() {
             Vec::new()
         } else {
@@ -186,7 +187,7 @@ impl Shares {
         }
     }
 
-    /// Whether there may be as many bytes as a member wants to wait for. Records that come back
+    /// Whether `min_bytes` may be available. Released records satisfy any minimum, because they
     /// have waited already.
     fn has_enough(&self, opened: &[Opened], bytes_min: usize) -> bool {
         if bytes_min <= 1 {
@@ -209,7 +210,7 @@ impl Shares {
             if next < end {
                 let left = bytes_min - bytes;
                 let (read, _) = read_batches(log, next, end, left, true);
-                // Who reads them will tell what is wrong.
+                // On an error, proceed: the acquisition will report it.
                 bytes += read.map_or(left, |read| read.bytes);
             }
             if bytes >= bytes_min {
@@ -220,7 +221,7 @@ impl Shares {
     }
 }
 
-/// What a queue has given the member while it waited. `None` where there turns out to be nothing.
+/// Completes an early acquisition. Returns `None` if the records did not reach the log.
 async fn receive(session: &ShareSession, given: Given) -> Option<Vec<Handed>> {
     let Given {
         queue,
@@ -234,14 +235,14 @@ async fn receive(session: &ShareSession, given: Given) -> Option<Vec<Handed>> {
         Ok(()) => queue.look_up(session.member(), ranges).await.transpose()?,
         Err(error) => Err(error),
     };
-    // What it had in hand has gone back.
+    // If the session has ended, its records have been released.
     Some(match session.is_over() {
         true => Vec::new(),
         false => vec![(place, acquired)],
     })
 }
 
-/// Waits until a hand-out is committed; one that takes too long is taken back.
+/// Waits until an acquisition is committed. Releases the records if that misses the deadline.
 async fn in_time(
     session: &ShareSession,
     queue: &Arc<Queue>,
@@ -251,13 +252,13 @@ async fn in_time(
 ) -> Result<(), ShareError> {
     let committed = tokio::time::timeout_at(deadline, committed).await;
     committed.unwrap_or_else(|_| {
-        // Their locks run, and those of the others.
+        // The locks on these and the other acquired records are already running.
         drop(queue.acknowledge(session.member(), &released(ranges)));
         Err(ShareError::Lost)
     })
 }
 
-/// What a member would say that gives all of it back.
+/// Acknowledgements that release all of `ranges`.
 fn released(ranges: &[AcquiredRange]) -> Vec<Acknowledgement> {
     let released = ranges.iter().map(|range| Acknowledgement {
         first: range.first,
@@ -272,7 +273,7 @@ fn failed((place, queue): Opened) -> Option<Handed> {
 }
 
 impl Acquired {
-    /// How many records the member gets.
+    /// The number of acquired records.
     pub fn count(&self) -> usize {
         let counts = self.ranges.iter().map(|range| range.last - range.first + 1);
         counts.sum::<i64>() as usize

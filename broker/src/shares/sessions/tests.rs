@@ -1,4 +1,4 @@
-//! Sessions against a list of who has which.
+//! Checks share sessions against a simple model.
 
 use super::*;
 use proptest::prelude::*;
@@ -11,7 +11,7 @@ enum Step {
     Open {
         added: Vec<u8>,
     },
-    /// `late`: with an epoch that was right before.
+    /// `wrong_epoch`: whether the request uses an invalid epoch.
     Next {
         late: bool,
         added: Vec<u8>,
@@ -50,7 +50,7 @@ fn places(of: &[u8]) -> Vec<Place> {
         .collect()
 }
 
-/// What there should be of one member.
+/// The expected session of one member.
 #[derive(Debug, Clone)]
 struct Known {
     epoch: i32,
@@ -145,10 +145,12 @@ fn of<'a>(member: &'a str, connection: &'a Arc<u8>) -> Asker<'a, u8> {
 fn a_session_that_was_replaced_is_over_and_leaves_the_next_one_alone() {
     let sessions = Sessions::<u8>::default();
     let (first, second) = (Arc::new(1), Arc::new(2));
-    let before = sessions.open(&asker(&first), Vec::new(), 1).expect("room");
+    let before = sessions
+        .open(&asker(&first), Vec::new(), 1)
+        .expect("a free slot");
     let after = sessions
         .open(&asker(&second), Vec::new(), 1)
-        .expect("in its place");
+        .expect("replaces the previous session");
     assert!(before.is_over() && !after.is_over());
     assert!(Arc::ptr_eq(&before.hands, &after.hands));
     sessions.forget(&before);
@@ -182,7 +184,7 @@ fn all_sessions_together_have_so_many_partitions_at_most() {
     let refused = sessions.open(&asker, many(8).collect(), 1);
     assert_eq!(refused.err(), Some(SessionError::LimitReached));
     assert!(sessions.open(&asker, many(7).collect(), 1).is_ok());
-    // Those that it has already are no more.
+    // Partitions that the session already has do not count again.
     assert!(sessions.next(&asker, 1, many(5).collect(), &[]).is_ok());
     let one = vec![(Uuid::max(), 0)];
     let refused = sessions.next(&asker, 2, one.clone(), &[]);
@@ -202,14 +204,17 @@ fn partitions_take_turns_and_errors_are_news_once() {
     let all = places(&[0, 1, 2]);
     let session = sessions
         .open(&asker(&Arc::new(1)), all.clone(), 1)
-        .expect("room");
+        .expect("a free slot");
     session.had_their_turn(&BTreeSet::from([all[0]]));
     assert_eq!(session.places(), [all[1], all[2], all[0]]);
     session.had_their_turn(&BTreeSet::from([all[1], all[0]]));
     assert_eq!(session.places(), [all[2], all[1], all[0]]);
     let hears = |failed: &[Place]| session.hears_of_failed(failed.iter().copied().collect());
     assert!(hears(&all[..1]) && !hears(&all[..1]) && hears(&all[..2]));
-    assert!(!hears(&[]) && hears(&all[..1]), "it was well in between");
+    assert!(
+        !hears(&[]) && hears(&all[..1]),
+        "the partition recovered in between"
+    );
 }
 
 #[test]

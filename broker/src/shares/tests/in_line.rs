@@ -1,4 +1,4 @@
-//! Members who wait for records.
+//! Members that wait for records.
 
 use super::*;
 use crate::shares::in_hand::{Hands, Reach};
@@ -8,7 +8,7 @@ fn later() -> Instant {
     Instant::now() + LIMIT
 }
 
-/// Joins the line, as a long poll does.
+/// Joins the wait queue, as a long poll does.
 fn wait(queue: &Arc<Queue>, member: &str, hands: &Arc<Hands>) -> InLine {
     let waiting = Waiting {
         member: member.into(),
@@ -30,22 +30,22 @@ async fn what_comes_is_offered_to_one_member_after_the_other() {
     let (first, second, third) = (in_line(), in_line(), in_line());
     let is_called = async |member: &InLine| {
         let called = tokio::time::timeout(LIMIT / 2, member.called(later())).await;
-        assert!(called.expect("called").is_none());
+        assert!(called.expect("woken").is_none());
     };
     world.produce(2).await;
     is_called(&first).await;
     assert!(second.called(later()).now_or_never().is_none());
-    // It leaves without having taken anything.
+    // The first member leaves without acquiring anything.
     drop(first);
     is_called(&second).await;
-    // And this one leaves some.
+    // This acquisition leaves a record behind.
     let one = Appetite {
         records: 1,
         strictly: true,
         ..SOME
     };
     let taken = queue.acquire(&Arc::from("ben"), one).await;
-    assert_eq!(taken.expect("a hand-out").count(), 1);
+    assert_eq!(taken.expect("an acquisition").count(), 1);
     is_called(&third).await;
     assert_eq!(take(&queue, "cleo").await, [(1, 1, 1)]);
     let fourth = in_line();
@@ -72,14 +72,14 @@ async fn one_who_has_waited_in_vain_has_nobody_called() {
     world.running.stop().await;
 }
 
-/// Else it would stay in memory for as long as somebody writes.
+/// Otherwise the share partition would stay in memory for as long as producers write.
 #[tokio::test(flavor = "multi_thread")]
 async fn who_writes_does_not_use_the_queue() {
     let world = World::start(&[]).await;
     let queue = world.queue().await;
     let _hands = hands(&queue).await;
     let used = queue.used_ms();
-    // The clock counts milliseconds: a use in the same one would not show.
+    // The clock has millisecond resolution, so a use within the same millisecond would not show.
     tokio::time::sleep(Duration::from_millis(5)).await;
     assert_eq!(produce(&world).await, 0);
     assert_eq!(queue.used_ms(), used);
@@ -88,14 +88,14 @@ async fn who_writes_does_not_use_the_queue() {
     world.running.stop().await;
 }
 
-/// The same, after the first look has found nothing.
+/// Like `wait`, but blocked after a first check that found nothing.
 fn wait_for_long(queue: &Arc<Queue>, member: &str, hands: &Arc<Hands>) -> InLine {
     let waits = wait(queue, member, hands);
     assert!(waits.called(later()).now_or_never().is_none());
     waits
 }
 
-/// The hands of a member that has looked into the queue before.
+/// The lock of a member that has fetched from the partition before.
 async fn hands(queue: &Queue) -> Arc<Hands> {
     let hands = Arc::<Hands>::default();
     let source = queue.source();
@@ -125,7 +125,8 @@ async fn who_waits_is_given_a_record_with_the_entry_behind_it() {
     let hands = hands(&queue).await;
     let wait_long = |member| wait_for_long(&queue, member, &hands);
     let (first, second) = (wait_long("ann"), wait_long("ben"));
-    // One who still looks may get something else.
+    // A member that is still checking gets no early acquisition, because it may acquire other
+    // records.
     let looks = wait(&queue, "cleo", &hands);
     let proposals: Vec<_> = (0..2)
         .map(|_| {
@@ -133,7 +134,7 @@ async fn who_waits_is_given_a_record_with_the_entry_behind_it() {
             world.shares().produce(&world.partition(), &header, batch)
         })
         .collect();
-    // Before anybody knows whether they are written.
+    // The records are acquired before the batches are committed.
     let status = queue.standing();
     assert_eq!((status.in_flight, status.next), (2, 2));
     for proposal in proposals {
@@ -143,7 +144,9 @@ async fn who_waits_is_given_a_record_with_the_entry_behind_it() {
         let given = in_line.called(later()).await.expect("a record");
         assert_eq!(given.committed.await, Ok(()));
         let acquired = queue.look_up(member, given.ranges).await;
-        let acquired = acquired.expect("readable").expect("it is there");
+        let acquired = acquired
+            .expect("readable")
+            .expect("the record is in the log");
         let range = AcquiredRange {
             first: offset,
             last: offset,
@@ -190,7 +193,8 @@ async fn what_came_back_goes_before_what_is_coming() {
     world.running.stop().await;
 }
 
-/// A batch that waited for too long before it was written is not: its hand-out may be all the same.
+/// A batch that timed out before it was written is dropped, but its early acquisition may still be
+/// committed.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_given_and_never_came_is_as_if_nobody_had_had_it() {
     let world = World::start(&[]).await;
@@ -199,7 +203,7 @@ async fn what_was_given_and_never_came_is_as_if_nobody_had_had_it() {
     let waits = wait_for_long(&queue, "ann", &hands);
     let (header, batch) = job();
     queue.give(&header, &batch);
-    let given = waits.called(later()).await.expect("a hand-out");
+    let given = waits.called(later()).await.expect("an acquisition");
     assert_eq!(given.committed.await, Ok(()));
     let nothing = queue.look_up("ann", given.ranges).await;
     assert!(nothing.is_ok_and(|acquired| acquired.is_none()));

@@ -1,5 +1,5 @@
-//! A queue's decisions, a replica that follows them, and a model with one state an offset that says
-//! what they have to be.
+//! Checks the share partition state machine, and a replica that applies its steps, against a model
+//! with one state per offset.
 
 mod cases;
 mod release;
@@ -45,7 +45,7 @@ enum Record {
     Done,
 }
 
-/// What is known of each record, and how many were done with how.
+/// The expected state of each record, and the expected count of each outcome.
 #[derive(Debug, Clone, Default, PartialEq)]
 struct Model {
     records: Vec<Record>,
@@ -55,11 +55,11 @@ struct Model {
     lost: u64,
 }
 
-/// A log, a queue, and a replica that is behind by what is `under_way`.
+/// A log, a share partition, and a replica that lags by the `in_flight` changes.
 struct World {
     rules: Rules,
     now: Moment,
-    /// What a read finds, by offset.
+    /// The ranges that a read finds, in offset order.
     log: Vec<Found>,
     log_start: i64,
     state: State,
@@ -95,7 +95,7 @@ impl World {
         self.log.last().map_or(0, |part| part.last + 1)
     }
 
-    /// Adds a batch, or something that is not for members.
+    /// Appends a batch, or an undeliverable range.
     fn append(&mut self, count: usize, is_batch: bool) {
         let first = self.end();
         self.log.push(Found {
@@ -104,7 +104,7 @@ impl World {
             batch: is_batch.then(|| header(first, count)),
         });
         let new = vec![Record::New; count];
-        // All that were decided from a shorter log know of them as well.
+        // Model snapshots taken when the log was shorter get the new records too.
         for model in self.models() {
             model.records.extend(new.iter().cloned());
         }
@@ -120,7 +120,7 @@ impl World {
             return;
         }
         self.decisions += 1;
-        // Some are replicated as one change with the last.
+        // Merge every third step into the previous change.
         if self.decisions.is_multiple_of(3)
             && let Some((last, model)) = self.under_way.last_mut()
         {
@@ -133,7 +133,7 @@ impl World {
         self.under_way.push((step, self.model.clone()));
     }
 
-    /// The replica hears of the first `count` changes.
+    /// Applies the first `count` in-flight changes to the replica.
     fn replicate(&mut self, count: usize) {
         let count = count.min(self.under_way.len());
         for (step, model) in self.under_way.drain(..count) {
@@ -144,14 +144,14 @@ impl World {
             };
             let Ok(ShareChange::Advance { step, .. }) = ShareChange::from_bytes(&change.to_bytes())
             else {
-                panic!("another change than {change:?}");
+                panic!("{change:?} does not round-trip");
             };
             self.replica.advance(&step);
             self.replica_model = model;
         }
     }
 
-    /// Another leader goes on from what the replica has.
+    /// Simulates a new leader that resumes from the replica's state.
     fn fail_over(&mut self) {
         self.under_way.clear();
         self.model = self.replica_model.clone();
@@ -223,7 +223,7 @@ impl World {
                 let tries = match record {
                     Record::New => 1,
                     Record::Tried { tries, not_before } if *not_before <= now.wall_ms => *tries + 1,
-                    other => panic!("{offset} is handed out, and is {other:?}"),
+                    other => panic!("{offset} was acquired in state {other:?}"),
                 };
                 assert_eq!(range.deliveries, tries);
                 assert!(rules.deliveries_max.is_none_or(|max| tries <= max));
@@ -237,13 +237,13 @@ impl World {
             let is_last = range.deliveries > 1 && rules.is_last(range.deliveries);
             assert!(
                 !is_last || (taken == 1 && out.ranges.len() == 1),
-                "not alone: {out:?}"
+                "the final delivery is not isolated: {out:?}"
             );
         }
         assert!(!appetite.strictly || taken <= appetite.records);
     }
 
-    /// What becomes of a record that comes back.
+    /// Models the release of a record.
     fn back(&mut self, offset: i64, tries: u16) {
         let record = if self.rules.is_last(tries) {
             self.model.exhausted += 1;
@@ -262,7 +262,7 @@ impl World {
         }
     }
 
-    /// What `member` has, by offset and how often it was handed out.
+    /// The offsets that `member` has acquired, with their delivery counts.
     fn held_by(&self, member: &str) -> Vec<(i64, u16)> {
         let records = self.model.records.iter().enumerate();
         let held = records.filter_map(|(offset, record)| match record {
@@ -277,7 +277,7 @@ impl World {
     }
 
     fn answer(&mut self, member: &'static str, offsets: &[(i64, u16)], kinds: &[AcknowledgeType]) {
-        // In runs of neighbours, with a type for each.
+        // Group consecutive offsets, with one type per offset.
         let mut all: Vec<Acknowledgement> = Vec::new();
         for ((offset, _), kind) in offsets.iter().zip(kinds.iter().cycle()) {
             match all.last_mut() {
@@ -350,7 +350,7 @@ impl World {
         self.decide(step);
     }
 
-    /// The log loses what lies before `start`.
+    /// Deletes the log below `start`.
     fn lose_below(&mut self, start: i64) {
         self.log_start = self.log_start.max(start.min(self.end()));
         self.follow_log();
@@ -367,7 +367,7 @@ impl World {
         self.decide(step);
     }
 
-    /// The queue knows what the model knows.
+    /// Asserts that the state machine matches the model.
     fn check(&self) {
         let progress = self.state.progress();
         for (offset, record) in self.model.records.iter().enumerate() {
@@ -399,7 +399,7 @@ impl World {
                 }
                 _ => false,
             };
-            assert!(is_same, "{offset} is {state:?}, and should be {record:?}");
+            assert!(is_same, "{offset} is {state:?}, expected {record:?}");
         }
         let (tally, model) = (progress.tally, &self.model);
         let known = (

@@ -1,4 +1,4 @@
-//! What happens to queues.
+//! Scenarios for the share partition state machine.
 
 use super::*;
 use proptest::prelude::*;
@@ -24,7 +24,7 @@ fn any_rules() -> impl Strategy<Value = Rules> {
         )
 }
 
-/// Which, whose, how much, and what else may differ.
+/// The event kind, the member, a size, and random bits for other choices.
 fn any_event() -> impl Strategy<Value = (u8, usize, usize, u32)> {
     (0..16u8, 0..MEMBERS.len(), 0..9usize, any::<u32>())
 }
@@ -72,7 +72,7 @@ proptest! {
             }
             world.check();
         }
-        // In the end nothing is left that nobody is done with.
+        // Drain the partition: eventually every record is finished.
         for member in MEMBERS {
             world.release(member);
         }
@@ -101,7 +101,7 @@ proptest! {
     }
 }
 
-/// A world with a batch of `count` that `member` has.
+/// A fixture in which `member` has acquired a batch of `count` records.
 fn with_batch(rules: Rules, count: usize, member: &'static str) -> World {
     let mut world = World::new(rules);
     world.append(count, true);
@@ -178,7 +178,7 @@ fn what_is_offered_again_comes_before_what_is_new() {
     world.answer("ann", &held, &[AcknowledgeType::Accept]);
     world.append(5, true);
     world.take("ben", appetite(1, true));
-    // 10 is with a member, 12 is new: both come anyway.
+    // 10 is acquired and 12 is new, so both will be delivered anyway.
     let step = world.state.offer_again(&[2, 3, 7, 10, 12]);
     world.decide(step);
     let progress = world.state.progress();
@@ -224,7 +224,7 @@ fn the_next_leader_knows_what_is_offered_again_from_what_is_over() {
     world.lose_below(7);
     world.check();
     assert_eq!(world.state.progress().start, 10);
-    // The log has lost one of them since somebody looked.
+    // One of the offsets was deleted from the log after the lookup.
     offer(&mut world, &[6, 8], &[8]);
 }
 
@@ -240,7 +240,7 @@ fn a_delayed_topic_wakes_the_queue_when_its_records_are_due() {
         delay_ms: 50,
         log_end: 1,
     };
-    // The batch's timestamp is long ago by the clock of this test.
+    // The batch's timestamp is 1, so it is due at 51.
     world.now.wall_ms = 11;
     let out = world.state.hand_out(&found, wants, &DEFAULT, world.now);
     assert!(out.step.is_empty());
@@ -272,7 +272,7 @@ fn no_pause_is_longer_because_a_clock_is_set() {
         assert!(world.take("ben", appetite(1, true)).is_empty());
         world.pass(1);
         assert!(world.state.end_pauses(world.now), "{set_by}");
-        // The next leader's clock may differ as much from this one's.
+        // The next leader's clock may be skewed by as much.
         world.model.records[0] = Record::Tried {
             tries: 1,
             not_before: 0,
@@ -286,7 +286,7 @@ fn no_pause_is_longer_because_a_clock_is_set() {
     }
 }
 
-/// What it costs to hand out 500 records and to take their acknowledgements: run with `--release`,
+/// Measures the cost of acquiring and acknowledging 500 records. Run with `--release` and
 /// `--ignored --nocapture`.
 #[test]
 #[ignore = "a measurement"]
@@ -313,7 +313,7 @@ fn time_of_a_hand_out() {
         assert_eq!(places, [(first, found.last)]);
         let out = state.hand_out(&[found], wants, &DEFAULT, Moment::default());
         state.advance(&out.step, &DEFAULT, Moment::default());
-        // One type for each, as Java's client sends them.
+        // One type per offset, as the Java client sends them.
         let all = [Acknowledgement {
             first,
             last: found.last,

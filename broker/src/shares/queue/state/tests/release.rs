@@ -3,7 +3,7 @@
 use super::*;
 use crate::shares::isolation::Suspects;
 
-/// Acquires without the model, which does not know these rules.
+/// Acquires without updating the model, which does not cover this behaviour.
 fn acquire(world: &mut World, member: &str) -> Vec<(i64, i64, u16)> {
     world.state.end_pauses(world.now);
     let wants = Wants {
