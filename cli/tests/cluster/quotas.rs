@@ -1,4 +1,4 @@
-//! Quotas: clients beyond them pause, and nobody else.
+//! Quotas throttle the clients that exceed them, and no others.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -26,10 +26,10 @@ use tokio::time::timeout;
 use super::RECOVERY_LIMIT;
 use super::tool_requests::{BROKER_RESOURCE, SET, alter};
 
-/// What [`Wire`] calls itself.
+/// The client ID of [`Wire`].
 const WIRE: &str = "tidelog-tests";
 const TOPIC: &str = "limited";
-/// Bytes of a batch: a quota of 1,000 a second makes a pause of 20 s of it.
+/// Batch size in bytes. At a quota of 1,000 bytes per second, one batch causes 20 s of throttling.
 const BATCH_BYTES: usize = 30_000;
 
 async fn start(settings: &[(&str, &str)]) -> Result<(Cluster, Admin)> {
@@ -59,8 +59,14 @@ async fn produce(at: SocketAddr) -> Result<(Wire, ProduceResponse)> {
     let records = batch([Bytes::from(vec![7; BATCH_BYTES])])?;
     let request = request(TOPIC, 0, records);
     let answer = wire.call(&request, PRODUCE_VERSION).await?;
-    let topic = answer.responses.first().context("a topic")?;
-    let partition = topic.partition_responses.first().context("a partition")?;
+    let topic = answer
+        .responses
+        .first()
+        .context("no topic in the response")?;
+    let partition = topic
+        .partition_responses
+        .first()
+        .context("no partition in the response")?;
     ensure!(partition.error_code == 0, "{partition:?}");
     Ok((wire, answer))
 }
@@ -79,8 +85,8 @@ async fn fetch(at: SocketAddr) -> Result<FetchResponse> {
     Wire::connect(at).await?.call(&request, 12).await
 }
 
-/// A producer that is beyond its quota has its records stored, and is not read for the time that it
-/// is told. Its heartbeats by another connection go on.
+/// The broker stores the records of a producer that exceeds its quota, then mutes the connection
+/// for the reported throttle time. The producer's heartbeats on another connection are unaffected.
 async fn a_producer_pauses(at: SocketAddr, admin: &Admin) -> Result<()> {
     limit(admin, &client_id(WIRE), "producer_byte_rate", Some(1e3)).await?;
     let (mut paused, answer) = produce(at).await?;
@@ -96,12 +102,15 @@ async fn a_producer_pauses(at: SocketAddr, admin: &Admin) -> Result<()> {
         ensure!(answer.throttle_time_ms == 0, "{answer:?}");
     }
     let answer = timeout(Duration::from_millis(100), paused.receive_frame()).await;
-    ensure!(answer.is_err(), "it was read on: {answer:?}");
+    ensure!(
+        answer.is_err(),
+        "the broker read from a throttled connection: {answer:?}"
+    );
     Ok(())
 }
 
-/// A batch that is larger than all that the quota allows comes all the same, or nobody could read
-/// on. The next fetch comes back empty.
+/// A batch larger than the whole quota is still returned, because the consumer could otherwise
+/// never advance. The next fetch is empty.
 async fn a_fetch_is_put_off(at: SocketAddr, admin: &Admin) -> Result<()> {
     limit(admin, &client_id(WIRE), "consumer_byte_rate", Some(1e3)).await?;
     let first = fetch(at).await?;
@@ -112,8 +121,8 @@ async fn a_fetch_is_put_off(at: SocketAddr, admin: &Admin) -> Result<()> {
     Ok(())
 }
 
-/// Whoever has anything left may make as many as they like; those who come next hear of it, or
-/// pause.
+/// A request may create any number of partitions while some quota remains. Later requests are
+/// rejected or, in older versions, throttled.
 async fn topics_are_refused(at: SocketAddr, admin: &Admin) -> Result<()> {
     let quota = "controller_mutation_rate";
     limit(admin, &client_id(WIRE), quota, Some(0.1)).await?;
@@ -131,11 +140,11 @@ async fn topics_are_refused(at: SocketAddr, admin: &Admin) -> Result<()> {
             .with_topics(vec![topic])
             .with_timeout_ms(10_000);
         let answer = Wire::connect(at).await?.call(&request, version).await?;
-        let told = answer.topics.first().context("a topic")?;
+        let told = answer.topics.first().context("no topic in the response")?;
         ensure!(told.error_code == expected, "{told:?}");
         ensure!((answer.throttle_time_ms > 0) == pauses, "{answer:?}");
     }
-    // Asking for a topic is no way around it.
+    // Auto-creation through Metadata does not bypass the quota.
     let asked = MetadataRequestTopic::default().with_name(Some(topic_name("fourth")));
     let request = MetadataRequest::default()
         .with_topics(Some(vec![asked]))
@@ -146,14 +155,14 @@ async fn topics_are_refused(at: SocketAddr, admin: &Admin) -> Result<()> {
     Ok(())
 }
 
-/// Whoever uses a thread for longer than it may pauses for a second at most.
+/// A client that exceeds its request time quota is throttled for at most one second.
 async fn requests_take_time(at: SocketAddr, admin: &Admin) -> Result<()> {
     let quota = "request_percentage";
     limit(admin, &client_id(WIRE), quota, Some(1e-4)).await?;
     let request = ApiVersionsRequest::default()
         .with_client_software_name("test".into())
         .with_client_software_version("1".into());
-    let pause = wait::until("a request to take too long", RECOVERY_LIMIT, async || {
+    let pause = wait::until("a throttled request", RECOVERY_LIMIT, async || {
         let answer = Wire::connect(at).await?.call(&request, 3).await?;
         Ok((answer.throttle_time_ms > 0).then_some(answer.throttle_time_ms))
     });
@@ -162,7 +171,7 @@ async fn requests_take_time(at: SocketAddr, admin: &Admin) -> Result<()> {
     limit(admin, &client_id(WIRE), quota, None).await
 }
 
-/// Ten seconds' worth of connections are let in; what comes next is closed.
+/// The broker accepts ten seconds' worth of connections, and closes further ones.
 async fn connections_are_closed(at: SocketAddr, admin: &Admin) -> Result<()> {
     let address = QuotaName::Of(at.ip().to_string());
     let entity = QuotaEntity::default().with_ip(address);
@@ -171,7 +180,7 @@ async fn connections_are_closed(at: SocketAddr, admin: &Admin) -> Result<()> {
     let closed = wait::until("a connection to be closed", RECOVERY_LIMIT, async || {
         let mut wire = Wire::connect(at).await?;
         let (_, request) = wire.encode(&ApiVersionsRequest::default(), 0)?;
-        // It may be closed by then.
+        // The connection may already be closed.
         let _ = wire.send_frame(&request).await;
         Ok(wire.receive_frame().await?.is_none().then_some(()))
     });
@@ -217,7 +226,7 @@ async fn clients_beyond_their_quotas_pause_and_others_do_not() -> Result<()> {
     connections_are_closed(at, &admin).await
 }
 
-/// A client's records, and how long it took to send them.
+/// Produces `kilobytes` records of 1 KB with client ID `name`, and returns the elapsed time.
 async fn send(cluster: &Cluster, name: &str, kilobytes: usize) -> Result<Duration> {
     let client = client(&cluster.bootstrap()).with_client_id(name);
     let config = ProducerConfig::default().with_batch_bytes(50_000);
@@ -234,7 +243,7 @@ async fn send(cluster: &Cluster, name: &str, kilobytes: usize) -> Result<Duratio
     Ok(began.elapsed())
 }
 
-/// Beyond the limit of the broker connections wait, and are served.
+/// Connections beyond the broker-wide rate limit are delayed, not closed.
 async fn connections_wait(at: SocketAddr) -> Result<()> {
     let limit = ("max.connection.creation.rate", SET, Some("1"));
     let answer = alter(
@@ -255,7 +264,7 @@ async fn connections_wait(at: SocketAddr) -> Result<()> {
     Ok(())
 }
 
-/// With two samples of a second, whoever begins may send for one second at once.
+/// With two samples of one second each, a new client may burst one second's worth of its quota.
 #[tokio::test(flavor = "multi_thread")]
 async fn producers_and_connections_keep_to_their_rates() -> Result<()> {
     let (cluster, admin) = start(&[("quota.window.num", "2")]).await?;
@@ -271,7 +280,7 @@ async fn producers_and_connections_keep_to_their_rates() -> Result<()> {
         let value = metrics.lines().find_map(|line| line.strip_prefix(&series));
         value.map(str::parse::<f64>).transpose()
     };
-    let throttled = throttled_seconds("slow")?.context("it was never throttled")?;
+    let throttled = throttled_seconds("slow")?.context("the slow client was never throttled")?;
     ensure!(throttled < 8.0, "throttled for {throttled} s");
     ensure!(throttled_seconds("free")?.is_none(), "{metrics}");
     connections_wait(cluster.broker(1).kafka).await

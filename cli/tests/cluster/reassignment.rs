@@ -1,4 +1,4 @@
-//! Partitions move to other brokers, under load and while brokers die.
+//! Partition reassignment under load and with broker failures.
 
 use anyhow::{Context, Result, ensure};
 use kafka_protocol::error::ResponseError;
@@ -24,7 +24,7 @@ use super::RECOVERY_LIMIT;
 pub const TOPIC: &str = "moving";
 pub const PARTITIONS: i32 = 4;
 
-/// Three brokers; what joins them gets nothing by itself.
+/// Starts three brokers with automatic balancing disabled, so brokers that join get no replicas.
 pub async fn start() -> Result<Cluster> {
     let options = ClusterOptions {
         settings: vec![("balance.enable".to_owned(), "false".to_owned())],
@@ -41,7 +41,8 @@ async fn reassign(
     reassign_of(cluster, asked, TOPIC, targets).await
 }
 
-/// Kafka's error code of each partition; `None` cancels.
+/// Reassigns partitions of `topic`, and returns the error code of each. A target of `None` cancels
+/// the reassignment.
 pub async fn reassign_of(
     cluster: &Cluster,
     asked: BrokerId,
@@ -72,7 +73,7 @@ pub async fn reassign_of(
     Ok(answers.map(|p| p.error_code).collect())
 }
 
-/// Adding and removing replicas of the partitions under way.
+/// Returns the adding and removing replicas of each reassignment in progress.
 pub async fn under_way(
     cluster: &Cluster,
     asked: BrokerId,
@@ -103,7 +104,7 @@ pub async fn unregister(cluster: &Cluster, asked: BrokerId, id: BrokerId) -> Res
     Ok(wire.call(&request, 0).await?.error_code)
 }
 
-/// The voters of the metadata group, in order.
+/// Returns the voters of the metadata Raft group, in order.
 pub async fn metadata_voters(cluster: &Cluster, asked: BrokerId) -> Result<Vec<i32>> {
     let partition = vec![PartitionData::default()];
     let topic = TopicData::default().with_topic_name(topic_name("__cluster_metadata"));
@@ -117,7 +118,7 @@ pub async fn metadata_voters(cluster: &Cluster, asked: BrokerId) -> Result<Vec<i
 }
 
 pub async fn moved(cluster: &Cluster, asked: BrokerId) -> Result<()> {
-    wait::until("all moves", RECOVERY_LIMIT, async || {
+    wait::until("all reassignments complete", RECOVERY_LIMIT, async || {
         Ok(under_way(cluster, asked).await?.is_empty().then_some(()))
     })
     .await
@@ -125,7 +126,11 @@ pub async fn moved(cluster: &Cluster, asked: BrokerId) -> Result<()> {
 
 pub async fn replicas(cluster: &Cluster, asked: BrokerId) -> Result<BTreeMap<i32, Vec<i32>>> {
     let answer = topics::metadata(cluster, asked, TOPIC).await?;
-    let topic = answer.topics.into_iter().next().context("the topic")?;
+    let topic = answer
+        .topics
+        .into_iter()
+        .next()
+        .context("topic missing from the response")?;
     Ok(topic
         .partitions
         .into_iter()
@@ -143,7 +148,7 @@ pub fn has_folder(cluster: &Cluster, broker: BrokerId, partition: i32) -> bool {
     partitions.join(format!("{TOPIC}-{partition}")).exists()
 }
 
-/// Reads the topic through a client and from every replica it has, and judges the whole history.
+/// Reads the topic through a client and from each replica, and checks the whole history.
 pub async fn judge(cluster: &Cluster, asked: BrokerId, mut history: History) -> Result<()> {
     let placed = replicas(cluster, asked).await?;
     let seen =
@@ -169,8 +174,8 @@ pub async fn judge(cluster: &Cluster, asked: BrokerId, mut history: History) -> 
     Ok(())
 }
 
-/// Two brokers join three, everything moves to them and one of the old, the brokers left behind
-/// lose their folders, and producers see none of it.
+/// Two brokers join a cluster of three. All partitions are reassigned to them and one original
+/// broker, the vacated brokers delete their partition directories, and producers are unaffected.
 #[tokio::test(flavor = "multi_thread")]
 async fn partitions_move_to_brokers_that_join_while_they_are_written_to() -> Result<()> {
     let mut cluster = start().await?;
@@ -196,12 +201,12 @@ async fn partitions_move_to_brokers_that_join_while_they_are_written_to() -> Res
         })
         .await?;
     }
-    // The old ones are not needed any more. One is unregistered while it runs, and ends; one after
-    // it was lost.
+    // The vacated brokers are no longer needed. One is unregistered while running, and exits. The
+    // other is unregistered after it is killed.
     let in_use = unregister(&cluster, 4, 3).await?;
     ensure!(in_use == ResponseError::InvalidRequest.code(), "{in_use}");
     ensure!(unregister(&cluster, 4, 1).await? == 0);
-    let what = "the end of a broker that was unregistered";
+    let what = "the unregistered broker exits";
     wait::until(what, RECOVERY_LIMIT, async || {
         cluster.broker_mut(1).take_ended()
     })
@@ -212,10 +217,10 @@ async fn partitions_move_to_brokers_that_join_while_they_are_written_to() -> Res
         Ok((metadata_voters(&cluster, 4).await? == [3, 4, 5]).then_some(()))
     })
     .await?;
-    // Neither comes back under its id.
+    // Neither broker can rejoin with its old ID.
     for id in [1, 2] {
         cluster.start_one(id)?;
-        let what = format!("the end of broker {id}, which is not wanted");
+        let what = format!("unregistered broker {id} exits");
         wait::until(&what, RECOVERY_LIMIT, async || {
             cluster.broker_mut(id).take_ended()
         })
@@ -226,8 +231,8 @@ async fn partitions_move_to_brokers_that_join_while_they_are_written_to() -> Res
     judge(&cluster, 4, written.history).await
 }
 
-/// The leader and the newcomer die in the middle of a move, and it ends; another is cancelled and
-/// is as if it had never been asked for.
+/// A reassignment completes although the leader and the new replica are killed during it. A
+/// cancelled reassignment restores the original replicas.
 #[tokio::test(flavor = "multi_thread")]
 async fn moves_survive_deaths_and_can_be_cancelled() -> Result<()> {
     let mut cluster = start().await?;
@@ -237,7 +242,7 @@ async fn moves_survive_deaths_and_can_be_cancelled() -> Result<()> {
     load.progress(300, RECOVERY_LIMIT).await?;
     let before = replicas(&cluster, 4).await?;
 
-    // The newcomer is dead: nothing comes of it, and the others go on.
+    // The new broker is dead: the reassignments stall, and the other replicas keep serving.
     cluster.broker_mut(4).kill()?;
     let refused = reassign(&cluster, 1, &[(0, Some(vec![9, 2, 3])), (7, None)]).await?;
     let invalid = ResponseError::InvalidReplicaAssignment.code();
@@ -248,22 +253,18 @@ async fn moves_survive_deaths_and_can_be_cancelled() -> Result<()> {
     load.progress(300, RECOVERY_LIMIT).await?;
     ensure!(
         under_way(&cluster, 2).await?.len() == 2,
-        "moved to a dead broker"
+        "a reassignment to a dead broker completed"
     );
     ensure!(reassign(&cluster, 1, &[(0, None)]).await? == [0]);
-    wait::until(
-        "the end of what was cancelled",
-        RECOVERY_LIMIT,
-        async || {
-            Ok((under_way(&cluster, 1).await?.keys().collect::<Vec<_>>() == [&1]).then_some(()))
-        },
-    )
+    wait::until("the cancellation completes", RECOVERY_LIMIT, async || {
+        Ok((under_way(&cluster, 1).await?.keys().collect::<Vec<_>>() == [&1]).then_some(()))
+    })
     .await?;
     ensure!(replicas(&cluster, 1).await?[&0] == before[&0]);
     let none = ResponseError::NoReassignmentInProgress.code();
     ensure!(reassign(&cluster, 1, &[(0, None)]).await? == [none]);
 
-    // It comes back while the leader dies.
+    // The new broker restarts, and the leader is killed.
     cluster.restart(4).await?;
     let leader = topics::leader_of(&cluster, TOPIC, 1).await?;
     cluster.broker_mut(leader).kill()?;
@@ -271,11 +272,11 @@ async fn moves_survive_deaths_and_can_be_cancelled() -> Result<()> {
     cluster.restart(leader).await?;
     moved(&cluster, 4).await?;
     ensure!(replicas(&cluster, 4).await?[&1] == [2, 3, 4]);
-    // One replica more, then one only, and back.
+    // Change the replication factor to four, then one, then two.
     for target in [vec![1, 2, 3, 4], vec![2], vec![3, 1]] {
-        wait::until("the move is taken", RECOVERY_LIMIT, async || {
+        wait::until("the reassignment is accepted", RECOVERY_LIMIT, async || {
             let answer = reassign(&cluster, 2, &[(2, Some(target.clone()))]).await?;
-            // A broker may still be removing the replica that it had before.
+            // A broker may still be deleting its previous replica of the partition.
             ensure!(answer == [0] || answer == [invalid], "{answer:?}");
             Ok((answer == [0]).then_some(()))
         })
@@ -288,9 +289,9 @@ async fn moves_survive_deaths_and_can_be_cancelled() -> Result<()> {
     judge(&cluster, 4, written.history).await
 }
 
-/// Found by `tidelog-jepsen run --seed 11 --faults move,...`: a partition that began to move before
-/// any of its first replicas was up was formed by nobody when they came, because a newcomer was
-/// preferred.
+/// Found by `tidelog-jepsen run --seed 11 --faults move,...`. If a reassignment starts before any
+/// original replica is up, those replicas must still bootstrap the Raft group, although a new
+/// replica is now the preferred leader.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_partition_that_moves_before_it_was_formed_is_formed() -> Result<()> {
     let options = ClusterOptions {

@@ -1,5 +1,4 @@
-//! What clients are answered about their records, where it depends on what is in them and on the
-//! settings of the topic: as Apache Kafka does.
+//! Responses that depend on record contents and topic configs match those of Apache Kafka.
 
 use anyhow::{Context, Result, ensure};
 use kafka_protocol::error::ResponseError;
@@ -26,8 +25,8 @@ pub(super) async fn start() -> Result<Cluster> {
     .await
 }
 
-/// A new topic of one partition and one replica, which is served already, and a connection to its
-/// leader.
+/// Creates a topic with one partition and one replica, waits until the leader serves requests, and
+/// returns a connection to it.
 pub(super) async fn topic_of(
     cluster: &Cluster,
     name: &str,
@@ -49,10 +48,13 @@ pub(super) async fn topic_of(
         .with_timeout_ms(10_000);
     let mut wire = Wire::connect(cluster.broker(1).kafka).await?;
     let answer = wire.call(&request, 5).await?;
-    let told = answer.topics.first().context("an answer for the topic")?;
+    let told = answer
+        .topics
+        .first()
+        .context("topic missing from the response")?;
     ensure!(told.error_code == 0, "{told:?}");
     wait::until("the leader serves", RECOVERY_LIMIT, async || {
-        // Refused for what it is, once the broker gets that far.
+        // The broker rejects the empty batch as corrupt only once it leads the partition.
         let told = produce(&mut wire, name, 0, bytes::Bytes::new()).await?;
         Ok((told.error_code == ResponseError::CorruptMessage.code()).then_some(()))
     })
@@ -60,7 +62,7 @@ pub(super) async fn topic_of(
     Ok(wire)
 }
 
-/// The first offset whose record is at least as new.
+/// Returns the first offset whose timestamp is at least `timestamp`.
 async fn offset_at(wire: &mut Wire, topic: &str, timestamp: i64) -> Result<i64> {
     let asked = ListOffsetsTopic::default()
         .with_name(topic_name(topic))
@@ -74,7 +76,7 @@ async fn offset_at(wire: &mut Wire, topic: &str, timestamp: i64) -> Result<i64> 
     Ok(told.offset)
 }
 
-/// Some clients leave the batch's largest timestamp out. Kafka's brokers write it.
+/// Some clients do not set the batch's max timestamp. Kafka brokers fill it in.
 #[tokio::test(flavor = "multi_thread")]
 async fn records_are_found_by_time_when_the_producer_left_the_largest_out() -> Result<()> {
     const FIRST: i64 = 1_700_000_000_000;
@@ -97,13 +99,13 @@ async fn records_are_found_by_time_when_the_producer_left_the_largest_out() -> R
         }
         let stored = fetch(&mut wire, topic, 0, 4).await?.records;
         let stored = stored.context("the last batch")?;
-        let newest = stored.get(35..43).context("a header")?;
+        let newest = stored.get(35..43).context("truncated batch header")?;
         ensure!(newest == (FIRST + 2_000).to_be_bytes(), "{newest:?}");
     }
     Ok(())
 }
 
-/// Error and log start after all records were to be deleted, with no time given for it.
+/// Deletes all records with a zero timeout, and returns the error code and the log start offset.
 async fn delete_all(wire: &mut Wire, topic: &str) -> Result<(i16, i64)> {
     let asked = DeleteRecordsTopic::default()
         .with_name(topic_name(topic))
@@ -136,8 +138,8 @@ async fn records_are_deleted_only_where_the_policy_says_delete() -> Result<()> {
     Ok(())
 }
 
-/// Who expects no answer learns in no other way that something is wrong, and that another broker
-/// may lead.
+/// Closing the connection is the only way to signal an error, such as a leader change, to a
+/// producer with `acks=0`.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_error_closes_the_connection_of_who_expects_no_answer() -> Result<()> {
     let cluster = start().await?;
@@ -149,11 +151,11 @@ async fn an_error_closes_the_connection_of_who_expects_no_answer() -> Result<()>
     for (what, name, batch) in [
         ("an unknown topic", "missing", good.clone()),
         ("a wrong checksum", topic, damaged),
-        // Refused by the partition only.
+        // Only the partition can detect this error.
         ("a gap in the sequence", topic, good.clone().by(1, 0, 5)),
     ] {
         let mut wire = Wire::connect(cluster.broker(1).kafka).await?;
-        // No time to wait is none of the errors.
+        // A zero timeout is not treated as an error.
         let ask = |name: &str, batch: &Batch| {
             request(name, 0, batch.encode())
                 .with_acks(0)
@@ -163,7 +165,7 @@ async fn an_error_closes_the_connection_of_who_expects_no_answer() -> Result<()>
             let (_, good) = wire.encode(&ask(topic, &good), PRODUCE_VERSION)?;
             wire.send_frame(&good).await?;
         }
-        // The connection goes on, and this is its first answer.
+        // The connection stays open, and this is its first response.
         let told = produce(&mut wire, topic, 0, good.encode()).await?;
         ensure!(told.error_code == 0, "{told:?}");
         let (_, bad) = wire.encode(&ask(name, &batch), PRODUCE_VERSION)?;
@@ -184,11 +186,11 @@ async fn no_more_replicas_are_wanted_in_sync_than_there_are() -> Result<()> {
     Ok(())
 }
 
-/// The limit is that of the batch that is stored.
+/// The size limit applies to the batch as stored.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_batch_that_the_topics_codec_makes_too_large_is_refused() -> Result<()> {
     let cluster = start().await?;
-    // Nothing repeats: the codec only adds its frame.
+    // The data is incompressible, so the codec only adds its framing.
     let values: Vec<u8> = (0..=u8::MAX).map(|n| n.wrapping_mul(167)).collect();
     let batch = Batch::of(&[&values]).encode();
     let too_large = ResponseError::MessageTooLarge.code();
@@ -202,7 +204,7 @@ async fn a_batch_that_the_topics_codec_makes_too_large_is_refused() -> Result<()
     Ok(())
 }
 
-/// Error code and the indexes of the records that are to blame.
+/// Produces a batch, and returns the error code and the indexes of the invalid records.
 async fn blamed(wire: &mut Wire, topic: &str, batch: &Batch) -> Result<(i16, Vec<i32>)> {
     let request = request(topic, 0, batch.encode());
     let answer = wire.call(&request, PRODUCE_VERSION).await?;
@@ -229,7 +231,7 @@ async fn records_that_are_refused_are_named() -> Result<()> {
     let far = ResponseError::InvalidTimestamp.code();
     ensure!(told == (far, vec![0, 1]), "{told:?}");
 
-    // It is the batch that is wrong, not one of its records.
+    // The batch as a whole is invalid, not one of its records.
     let mut miscounted = Batch::of(&[b"a", b"b"]);
     miscounted.last_offset_delta = 5;
     let told = blamed(&mut wire, "recent", &miscounted).await?;

@@ -42,7 +42,7 @@ async fn send(wire: &mut Wire, request: &ProduceRequest) -> Result<i32> {
 
 /// The error code and base offset of each batch of the request.
 async fn receive(wire: &mut Wire, correlation_id: i32) -> Result<Vec<(i16, i64)>> {
-    let mut frame = wire.receive_frame().await?.context("a response")?;
+    let mut frame = wire.receive_frame().await?.context("no response")?;
     let response = Wire::decode::<ProduceRequest>(&mut frame, PRODUCE_VERSION, correlation_id)?;
     let partitions = response.responses.iter();
     let partitions = partitions.flat_map(|topic| &topic.partition_responses);
@@ -155,7 +155,7 @@ async fn small_batches_do_not_overtake_batches_that_are_still_being_decompressed
             ensure!(received == [(0, offset)], "{received:?} at {offset}");
         }
     }
-    // A producer without acknowledgements closes its connection right after sending.
+    // A producer with `acks=0` closes its connection right after sending.
     let mut wire = topic_of(&cluster, "unacknowledged", &[]).await?;
     for size in sizes {
         let request = request_of("unacknowledged", zeros(size)?.encode()).with_acks(0);
@@ -199,7 +199,7 @@ async fn a_transaction_may_begin_with_a_batch_that_is_decompressed_off_the_reque
     Ok(())
 }
 
-/// The flood is 2 TB of decompression if nothing limits it.
+/// Without a limit, the flood would decompress to 2 TB.
 #[tokio::test(flavor = "multi_thread")]
 async fn batches_that_expand_enormously_delay_no_other_producer() -> Result<()> {
     let cluster = start().await?;
@@ -214,13 +214,16 @@ async fn batches_that_expand_enormously_delay_no_other_producer() -> Result<()> 
         send(&mut wire, &flood).await?;
         flooders.push(wire);
     }
-    // One is decompressed on the request thread, and one is not.
+    // The first batch is decompressed on the request thread, and the second off it.
     for (offset, size) in [(0, 100), (1, 1 << 20)] {
         let batch = zeros(size)?;
         let produced = tokio::time::timeout(RECOVERY_LIMIT, produce(&mut other, "other", &batch));
         ensure!(produced.await?? == (0, offset));
     }
-    let pid = cluster.broker(1).pid().context("a running broker")?;
+    let pid = cluster
+        .broker(1)
+        .pid()
+        .context("the broker is not running")?;
     let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
     let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
     let peak_kib: u64 = peak

@@ -65,7 +65,7 @@ fn values(cluster: &Cluster, topic: &str) -> Result<Vec<String>> {
     Ok(printed.lines().map(str::to_owned).collect())
 }
 
-/// The counts of redelivered, copied and gone records.
+/// Runs a redrive, and returns the counts of redelivered, copied and missing records.
 fn redrive(cluster: &Cluster, flags: &[&str]) -> Result<[u64; 3]> {
     let rows = json(&cluster.bootstrap(), &[&REDRIVE, flags].concat())?;
     let sum = |field| rows.iter().filter_map(|row| row[field].as_u64()).sum();

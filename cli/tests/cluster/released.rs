@@ -1,6 +1,6 @@
-//! What was released goes on working: data folders of older builds open whole, and the commands of
-//! an older manual do what it says. `tests/released` has both; the client's programs that are there
-//! run in its suite.
+//! Backward compatibility: data directories of older releases open without loss, and the commands
+//! in older manuals still work as documented. Both fixtures are in `tests/released`. The client
+//! programs there run in the client's test suite.
 
 mod access;
 mod commands;
@@ -31,13 +31,13 @@ use tokio::time::timeout;
 use super::RECOVERY_LIMIT;
 use super::features::{METADATA, NEWEST, level};
 
-/// Its partitions are by codec, and written by idempotent producers.
+/// A topic with one partition per codec, written by idempotent producers.
 const EVENTS: &str = "events";
 const COMPACTED: &str = "accounts";
-/// What the present build writes into old folders.
+/// The value of the records that the current build writes into old data directories.
 const TODAY: &[u8] = b"today";
 
-/// What a raise is told that has to wait: Kafka's INVALID_UPDATE_VERSION.
+/// The error for a feature upgrade that is not possible yet: Kafka's INVALID_UPDATE_VERSION.
 const NOT_YET: ErrorCode = ErrorCode(95);
 
 /// Topic, partition and offset.
@@ -47,7 +47,8 @@ fn released() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/released")
 }
 
-/// A folder of an older build, and what was written into it (`tests/released/make`).
+/// The data directory of an older release, and the manifest of its contents (see
+/// `tests/released/make`).
 struct Released {
     written: Value,
     folder: TempDir,
@@ -60,7 +61,7 @@ impl Released {
         let mut tar = Command::new("tar");
         tar.arg("-xzf").arg(data.join(format!("{version}.tar.gz")));
         let unpacked = tar.arg("-C").arg(folder.path()).status()?;
-        ensure!(unpacked.success(), "tar ended with {unpacked}");
+        ensure!(unpacked.success(), "tar exited with {unpacked}");
         let written = fs::read_to_string(data.join(format!("{version}.json")))?;
         Ok(Self {
             written: serde_json::from_str(&written)?,
@@ -68,10 +69,10 @@ impl Released {
         })
     }
 
-    /// The present build on that folder, with the settings of the older one.
+    /// Starts the current build on the data directory, with the settings of the older release.
     async fn open(&self) -> Result<Cluster> {
         let settings = self.written["settings"].as_object().context("settings")?;
-        // Numbers and plain text are the same in TOML.
+        // JSON numbers and plain strings are also valid TOML.
         let settings = settings
             .iter()
             .map(|(name, value)| (name.clone(), value.to_string()));
@@ -88,7 +89,7 @@ impl Released {
         self.written[name].as_array().context(name.to_owned())
     }
 
-    /// The records of these lists.
+    /// Returns the records in the named lists of the manifest.
     fn records(&self, lists: &[&str]) -> Result<BTreeMap<Place, Value>> {
         let mut records = BTreeMap::new();
         for name in lists {
@@ -113,10 +114,10 @@ impl Released {
 }
 
 fn text(value: &Value) -> Result<String> {
-    Ok(value.as_str().context("a text")?.to_owned())
+    Ok(value.as_str().context("expected a string")?.to_owned())
 }
 
-/// As the writer has noted it.
+/// Converts a record to its representation in the manifest.
 fn noted(record: ConsumerRecord) -> Result<(Place, Value)> {
     let text = |bytes: Option<bytes::Bytes>| -> Result<Option<String>> {
         let text = bytes.map(|bytes| String::from_utf8(bytes.to_vec()));
@@ -139,8 +140,8 @@ fn noted(record: ConsumerRecord) -> Result<(Place, Value)> {
     Ok((place, noted))
 }
 
-/// Every record up to the ends, but for those of the present build, which are counted. Waits for
-/// transactions that are open.
+/// Reads all partitions to their end, waiting for open transactions. Returns the old records, and
+/// the number of records that the current build wrote.
 async fn read_all(
     cluster: &Cluster,
     partitions: &[(String, i32)],
@@ -157,7 +158,7 @@ async fn read_all(
     let (mut records, mut todays) = (BTreeMap::new(), 0);
     while !left.is_empty() {
         let next = timeout(RECOVERY_LIMIT, consumer.next()).await;
-        let fetched = next.with_context(|| format!("the ends of {left:?}"))??;
+        let fetched = next.with_context(|| format!("did not reach the end of {left:?}"))??;
         if fetched.next_offset >= fetched.high_watermark {
             left.remove(&(fetched.topic.to_string(), fetched.partition));
         }
@@ -173,12 +174,15 @@ async fn read_all(
     Ok((records, todays))
 }
 
-/// Fails with the first difference. Of a compacted topic those records may be gone that are not the
-/// last of their key, or delete it.
+/// Fails at the first difference. In a compacted topic, superseded records and tombstones may be
+/// missing.
 fn compare(found: &BTreeMap<Place, Value>, written: &BTreeMap<Place, Value>) -> Result<()> {
     for (place, record) in found {
         let expected = written.get(place).unwrap_or(&Value::Null);
-        ensure!(record == expected, "{place:?}: {record}, not {expected}");
+        ensure!(
+            record == expected,
+            "{place:?}: found {record}, expected {expected}"
+        );
     }
     for (place, record) in written {
         let mut later = written.range(place..).skip(1);
@@ -193,7 +197,7 @@ fn compare(found: &BTreeMap<Place, Value>, written: &BTreeMap<Place, Value>) -> 
     Ok(())
 }
 
-/// Records, whoever reads them, settings and committed offsets.
+/// Checks the records at both isolation levels, the configs and the committed offsets.
 async fn all_is_there(cluster: &Cluster, released: &Released, todays: usize) -> Result<()> {
     let partitions = released.partitions()?;
     for (isolation, lists) in [
@@ -206,7 +210,7 @@ async fn all_is_there(cluster: &Cluster, released: &Released, todays: usize) -> 
         let (found, counted) = read_all(cluster, &partitions, isolation).await?;
         let same = compare(&found, &released.records(lists)?);
         same.with_context(|| format!("{isolation:?}"))?;
-        ensure!(counted == todays, "{counted} of {todays} of today's");
+        ensure!(counted == todays, "found {counted} of {todays} new records");
     }
 
     if let Some(access) = released.written.get("access") {
@@ -261,7 +265,7 @@ async fn settings_hold(admin: &Admin, released: &Released) -> Result<()> {
     Ok(())
 }
 
-/// Head of a batch on disk.
+/// Header fields of a stored batch.
 struct Head {
     base_offset: i64,
     codec: i16,
@@ -271,7 +275,7 @@ struct Head {
     count: i32,
 }
 
-/// The last batch of every producer of a partition.
+/// Returns the last batch of each producer of a partition.
 async fn last_batches(wire: &mut Wire, partition: i32) -> Result<BTreeMap<i64, Head>> {
     let data = read::fetch(wire, EVENTS, partition, 0).await?;
     let mut bytes = data.records.context("records")?;
@@ -292,8 +296,8 @@ async fn last_batches(wire: &mut Wire, partition: i32) -> Result<BTreeMap<i64, H
     Ok(last)
 }
 
-/// Each idempotent producer sends its last batch again, then the next one, twice, and then one that
-/// leaves others out. Returns how many records were written.
+/// Each idempotent producer resends its last batch, sends the next one twice, and then sends one
+/// with a sequence gap. Returns the number of records written.
 async fn producers_go_on(cluster: &Cluster) -> Result<usize> {
     let mut wire = Wire::connect(cluster.broker(1).kafka).await?;
     let mut written = 0;
@@ -318,18 +322,21 @@ async fn producers_go_on(cluster: &Cluster) -> Result<usize> {
             let next = last.sequence + last.count;
             for sent in ["the next batch", "the next batch again"] {
                 let told = produce(&mut wire, EVENTS, partition, batch(1, next)).await?;
-                ensure!(told == at(end), "{sent}: {told:?}, not {end}");
+                ensure!(told == at(end), "{sent}: {told:?}, expected offset {end}");
             }
             written += 1;
             let told = produce(&mut wire, EVENTS, partition, batch(1, next + 9)).await?;
             let gap = ResponseError::OutOfOrderSequenceNumber.code();
-            ensure!(told.error_code == gap, "a batch is missing: {told:?}");
+            ensure!(
+                told.error_code == gap,
+                "batch with a sequence gap: {told:?}"
+            );
         }
     }
     Ok(written)
 }
 
-/// Members that come now go on from the offsets that were committed then.
+/// New members resume from the offsets that were committed on the older release.
 async fn groups_go_on(cluster: &Cluster, released: &Released) -> Result<()> {
     for (id, group) in [
         ("classic", GroupConfig::new("classic")),
@@ -352,7 +359,7 @@ async fn groups_go_on(cluster: &Cluster, released: &Released) -> Result<()> {
                 first.entry(fetched.partition).or_insert(record.offset);
             }
         }
-        ensure!(first == expected, "{id} goes on at {first:?}");
+        ensure!(first == expected, "{id} resumed at {first:?}");
         member.close().await?;
     }
     Ok(())
@@ -362,10 +369,13 @@ async fn opens_whole(version: u32) -> Result<()> {
     let released = Released::unpack(version)?;
     let mut cluster = released.open().await?;
     let found = level(&cluster, 1, METADATA).await?.0;
-    ensure!(u32::try_from(found)? == version, "it is at {found}");
+    ensure!(
+        u32::try_from(found)? == version,
+        "metadata.version is {found}"
+    );
     let admin = Admin::new(client(&cluster.bootstrap())).await?;
 
-    // One that was open is ended by its id; the other runs out of time.
+    // One open transaction is aborted by fencing its transactional ID. The other times out.
     admin.fence_producer("open").await?;
     all_is_there(&cluster, &released, 0).await?;
     let mut wire = Wire::connect(cluster.broker(1).kafka).await?;
@@ -374,7 +384,7 @@ async fn opens_whole(version: u32) -> Result<()> {
         let codecs: Vec<_> = batches.values().map(|batch| batch.codec).collect();
         ensure!(
             codecs == [partition as i16; 2],
-            "{partition} is in {codecs:?}"
+            "partition {partition} has codecs {codecs:?}"
         );
     }
     let mut todays = producers_go_on(&cluster).await?;
@@ -382,7 +392,7 @@ async fn opens_whole(version: u32) -> Result<()> {
 
     let newest = i16::try_from(NEWEST)?;
     for to in found + 1..=newest {
-        // The broker tells what it knows a little after the first of them.
+        // The broker reports its supported versions shortly after the first upgrade.
         wait::until("the next level", RECOVERY_LIMIT, async || {
             match admin.update_feature(METADATA, to, false, false).await {
                 Err(error) if error.code() == Some(NOT_YET) => Ok(None),
@@ -400,7 +410,10 @@ async fn opens_whole(version: u32) -> Result<()> {
     }
     cluster.restart(1).await?;
     let found = level(&cluster, 1, METADATA).await?.0;
-    ensure!(found == newest, "it is at {found} again");
+    ensure!(
+        found == newest,
+        "metadata.version is {found} after the restart"
+    );
     if let Some(access) = access {
         access::lets_in(&cluster, access).await?;
     }
@@ -411,18 +424,18 @@ async fn opens_whole(version: u32) -> Result<()> {
     Ok(())
 }
 
-/// Every level but the newest has a last build, and so a folder.
+/// Every metadata version but the newest has a final release, and therefore a fixture.
 #[tokio::test(flavor = "multi_thread")]
 async fn folders_of_older_builds_open_whole() -> Result<()> {
     let packed = |version: &u32| released().join(format!("data/{version}.json")).exists();
     let versions: Vec<u32> = (1..=NEWEST).filter(packed).collect();
     ensure!(
         (1..NEWEST).all(|version| versions.contains(&version)),
-        "only {versions:?}: tests/released/make makes the others"
+        "fixtures exist only for {versions:?}: run tests/released/make to create the others"
     );
     let all = versions.into_iter().map(|version| async move {
         let opened = opens_whole(version).await;
-        opened.with_context(|| format!("the folder of metadata.version {version}"))
+        opened.with_context(|| format!("the data directory of metadata.version {version}"))
     });
     try_join_all(all).await?;
     Ok(())

@@ -18,21 +18,24 @@ use tokio::time::timeout;
 use super::revocation::sasl_cluster::SaslCluster;
 
 const MEMORY_BYTES: u64 = 1 << 30;
-/// For one large request of a debug build on a busy machine.
+/// Timeout for one large request, in a debug build on a busy machine.
 const RESPONSE_LIMIT: Duration = Duration::from_secs(300);
 /// A user without any permission.
 const GUEST: &str = "guest";
 
-/// One broker that aborts when it allocates more than [`MEMORY_BYTES`].
+/// Starts one broker that aborts when it allocates more than [`MEMORY_BYTES`].
 async fn capped_broker(settings: &[(&str, &str)]) -> Result<SaslCluster> {
     let cluster = SaslCluster::start(1, settings).await?;
     cluster.add_user(GUEST).await?;
-    let pid = cluster.broker().pid().context("a process")?;
+    let pid = cluster
+        .broker()
+        .pid()
+        .context("the broker is not running")?;
     let limit = Rlimit {
         current: Some(MEMORY_BYTES),
         maximum: Some(MEMORY_BYTES),
     };
-    let pid = Pid::from_raw(pid.try_into()?).context("a process id")?;
+    let pid = Pid::from_raw(pid.try_into()?).context("invalid process ID")?;
     prlimit(Some(pid), Resource::Data, limit)?;
     Ok(cluster)
 }
@@ -43,7 +46,7 @@ async fn send(wire: &mut Wire, frame: &[u8]) -> Result<Option<Bytes>> {
     let response = async {
         loop {
             match wire.receive_frame().await {
-                // The connection's own time limit is shorter.
+                // The connection's own timeout is shorter than `RESPONSE_LIMIT`.
                 Err(error) if error.is::<tokio::time::error::Elapsed>() => {}
                 response => return response,
             }
@@ -52,12 +55,12 @@ async fn send(wire: &mut Wire, frame: &[u8]) -> Result<Option<Bytes>> {
     timeout(RESPONSE_LIMIT, response).await?
 }
 
-/// As [`Wire::call`], for a large request.
+/// Like [`Wire::call`], for a large request.
 async fn call<R: Request>(wire: &mut Wire, request: &R, version: i16) -> Result<R::Response> {
     let (correlation_id, frame) = wire.encode(request, version)?;
     let mut response = send(wire, &frame)
         .await?
-        .context("closed instead of a response")?;
+        .context("connection closed without a response")?;
     Wire::decode::<R>(&mut response, version, correlation_id)
 }
 
@@ -65,7 +68,7 @@ async fn small_request(wire: &mut Wire) -> Result<()> {
     wire.call(&MetadataRequest::default(), 9).await.map(drop)
 }
 
-/// The broker is running, and no handler has failed.
+/// Checks that the broker is running and that no handler has failed.
 async fn is_unharmed(cluster: &SaslCluster) -> Result<()> {
     let served = async { small_request(&mut cluster.connect(GUEST).await?).await };
     served.await.with_context(|| cluster.broker().log_tail())?;

@@ -1,4 +1,4 @@
-//! Users, rules, quotas and delegation tokens of an older build.
+//! Users, ACLs, quotas and delegation tokens of an older release.
 
 use std::fs;
 
@@ -11,12 +11,12 @@ use tidelog_tests::client_suite::ground::client;
 
 use super::{EVENTS, text};
 
-/// Where users log in: at another address of this machine, by a port that is the broker's there.
+/// Address of the SASL listener: the broker's HTTP port number on a second loopback address.
 fn login(broker: &Broker) -> String {
     format!("127.0.0.2:{}", broker.http.port())
 }
 
-/// Opens a listener with a login, from the broker's next start on.
+/// Adds a SASL listener, which takes effect at the broker's next start.
 pub(super) fn open_login(broker: &Broker) -> Result<()> {
     let file = fs::read_to_string(&broker.config_path)?;
     let before = format!("listeners = \"{}\"\n", broker.kafka);
@@ -27,7 +27,8 @@ pub(super) fn open_login(broker: &Broker) -> Result<()> {
     Ok(())
 }
 
-/// What the command line lists is what the older one did, or more of each.
+/// Checks that the CLI lists the same ACLs and quotas as the older release. Entries may have
+/// additional fields.
 pub(super) fn is_listed(cluster: &Cluster, access: &Value) -> Result<()> {
     for what in ["acl", "quota"] {
         let expected = access[what].as_array().context(what)?;
@@ -39,14 +40,14 @@ pub(super) fn is_listed(cluster: &Cluster, access: &Value) -> Result<()> {
             let mut fields = expected.as_object().context(what)?.iter();
             ensure!(
                 fields.all(|(name, value)| found[name] == *value),
-                "{what}: {found}, not {expected}"
+                "{what}: found {found}, expected {expected}"
             );
         }
     }
     Ok(())
 }
 
-/// Whoever could log in still can, and may do the same.
+/// Checks that existing credentials still authenticate, with the same permissions.
 pub(super) async fn lets_in(cluster: &Cluster, access: &Value) -> Result<()> {
     let (user, password) = (text(&access["user"])?, text(&access["password"])?);
     let token = &access["token"];
@@ -67,7 +68,7 @@ pub(super) async fn lets_in(cluster: &Cluster, access: &Value) -> Result<()> {
         let admin = Admin::new(client).await.context(how)?;
         let topics = admin.list_topics().await.context(how)?;
         let names: Vec<&str> = topics.iter().map(|topic| &*topic.name).collect();
-        // Of the others she may write to one, but not from here.
+        // The user may also write to one other topic, but not from this host.
         ensure!(names == [EVENTS], "with {how}: {names:?}");
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! The commands of the released manuals, run as they stand there.
+//! Runs the commands of the released manuals verbatim.
 
 use std::fs;
 use std::path::Path;
@@ -11,7 +11,7 @@ use tidelog_tests::{Cluster, ClusterOptions};
 use super::released;
 use crate::tour::{Step, cluster_and_folder, matches, run, steps};
 
-/// What a page promises of an error.
+/// The prefix of an error message in a manual page.
 const REFUSED: &str = "tidelog: ";
 /// Messages that begin like an error, although their command succeeds.
 const WARNINGS: [&str; 2] = ["it has 2 partitions, not 3", "there was no topic"];
@@ -21,8 +21,8 @@ fn is_error(line: &str) -> bool {
     message.is_some_and(|message| !WARNINGS.iter().any(|start| message.starts_with(start)))
 }
 
-/// Whether a printed value has all that was promised: objects may have more fields by now, and `…`
-/// is anything.
+/// Whether a printed value contains everything in the documented one. Objects may have additional
+/// fields, and `…` matches anything.
 fn has(printed: &Value, promised: &Value) -> bool {
     match (printed, promised) {
         (Value::Object(printed), Value::Object(promised)) => promised
@@ -37,7 +37,7 @@ fn has(printed: &Value, promised: &Value) -> bool {
     }
 }
 
-/// A line of JSON, in which `…` may stand for a value.
+/// Parses a line of JSON in which `…` may stand for a value.
 fn json(line: &str) -> Option<Value> {
     let quoted = line
         .replace(":…", ":\"…\"")
@@ -47,10 +47,9 @@ fn json(line: &str) -> Option<Value> {
     line.starts_with('{').then_some(value)
 }
 
-/// Runs the commands of a released page. Each succeeds where it did, and fails where it did. What
-/// scripts read is kept: every object of JSON with all its fields, and the lines of a `--format` as
-/// they were. What people read may be said in other words by now, in more lines or in fewer, but
-/// where there was something to read there still is.
+/// Runs the commands of a released manual page. Each must succeed or fail as documented.
+/// Machine-readable output must be preserved: every JSON object with all its fields, and `--format`
+/// output exactly. Human-readable output may differ in wording and length, but must not disappear.
 fn keeps(page: &str, at_least: usize, folder: &Path, bootstrap: &str) -> Result<()> {
     let steps = steps(&fs::read_to_string(released().join(page))?);
     ensure!(steps.len() >= at_least, "only {} steps", steps.len());
@@ -65,9 +64,9 @@ fn keeps(page: &str, at_least: usize, folder: &Path, bootstrap: &str) -> Result<
         }
         let objects: Vec<Value> = printed.iter().filter_map(|line| json(line)).collect();
         for line in expected.iter().filter(|line| line.starts_with('{')) {
-            let promised = json(line).with_context(|| format!("no JSON: {line}"))?;
+            let promised = json(line).with_context(|| format!("invalid JSON: {line}"))?;
             let is_there = objects.iter().any(|object| has(object, &promised));
-            ensure!(is_there, "{line}\nis promised; {}", told());
+            ensure!(is_there, "{line}\nis documented but missing; {}", told());
         }
     }
     Ok(())

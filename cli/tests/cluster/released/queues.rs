@@ -1,4 +1,4 @@
-//! Queues that an older release left half done, and its client program for queues.
+//! Partly consumed queues of an older release, and that release's example queue client.
 
 use std::collections::BTreeSet;
 
@@ -42,7 +42,10 @@ pub(super) async fn resume(cluster: &Cluster, queues: &Value) -> Result<()> {
 async fn drain(cluster: &Cluster, queue: &str, depth: usize) -> Result<BTreeSet<Delivery>> {
     let described = cluster.command(&["queue", "describe", queue, "--output", "json"])?;
     let described: Value = serde_json::from_str(&described)?;
-    ensure!(described["depth"] == depth, "not {depth}: {described}");
+    ensure!(
+        described["depth"] == depth,
+        "expected depth {depth}: {described}"
+    );
     let client = client(&cluster.bootstrap());
     let consumer = ShareConsumer::new(client, ShareConfig::new(queue), [TOPIC]).await?;
     let mut deliveries = BTreeSet::new();

@@ -44,7 +44,7 @@ fn group(name: &'static str) -> GroupId {
     GroupId(StrBytes::from_static_str(name))
 }
 
-/// The broker closes the connection, logs the `reason`, and goes on.
+/// Checks that the broker closes the connection, logs `reason` and keeps serving.
 async fn refuses<R: Request>(
     cluster: &SaslCluster,
     user: &str,
@@ -137,7 +137,7 @@ async fn large_state_is_not_multiplied_by_naming_it_repeatedly() -> Result<()> {
     let groups = DescribeGroupsRequest::default().with_groups(vec![group("members"); 100_000]);
     refuses(cluster, ADMIN, (groups, 5), RESPONSE).await?;
 
-    // The id counts, whatever name comes with it.
+    // Topics are deduplicated by ID, regardless of the accompanying name.
     let id = cluster.topic_id(TOPIC).await?;
     let aliases = (0..100).map(|n| {
         let topic = MetadataRequestTopic::default().with_topic_id(id);

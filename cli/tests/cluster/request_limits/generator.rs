@@ -12,17 +12,18 @@ use uuid::Uuid;
 const STRING_BYTES_MAX: usize = 32_767;
 /// The default of `socket.request.max.bytes`.
 const PRODUCE_BYTES_MAX: usize = 100 << 20;
-/// Left for the header and the fields around what is filled.
+/// Bytes reserved for the header and the fields around the filled ones.
 const SLACK_BYTES: usize = 512 << 10;
-/// Left for the elements that contain the filled arrays.
+/// Elements reserved for the containers of the filled arrays.
 const SLACK_ELEMENTS: usize = 20;
 
-/// What makes a request large.
+/// How a request is made large.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fill {
     /// The arrays share this percentage of the limit on elements.
     AllArrays(usize),
-    /// One array, by its position in the layout, has all elements, with names as long as fit.
+    /// One array, identified by its position in the layout, gets all elements, with the longest
+    /// names that fit.
     Array(usize),
     /// One array has elements with the longest names, made of control characters.
     LongNames(usize),
@@ -30,7 +31,7 @@ pub enum Fill {
     Bytes,
 }
 
-/// Topics that exist, longest name first. Filled arrays are nested in one of them.
+/// Existing topics, longest name first. Filled arrays are nested in one of them.
 pub type Topics = [(String, Uuid)];
 
 /// The newest version of an API, and each last version that has some field, such as a topic name.
@@ -55,7 +56,8 @@ pub fn fills(api: &Api, version: i16) -> Vec<Fill> {
     fills
 }
 
-/// A frame without its length. The broker's own check has confirmed that it is within the limits.
+/// Builds a frame without its length prefix. The broker's own bounds check confirms that it is
+/// within the limits.
 pub fn request(api: &Api, version: i16, fill: Fill, topics: &Topics) -> Result<Vec<u8>> {
     let fields = api.layout.fields;
     let write = |topic, elements, name_bytes, data_bytes| {
@@ -90,7 +92,7 @@ pub fn request(api: &Api, version: i16, fill: Fill, topics: &Topics) -> Result<V
         Fill::Bytes => bytes_max / count(fields, version, is_bytes),
         _ => 0,
     };
-    // The largest choice that fits, judged by a sample of a hundredth of the elements.
+    // Pick the largest choice that fits, estimated from a sample of 1% of the elements.
     let mut choices = sizes
         .iter()
         .flat_map(|size| topics.iter().map(move |t| (t, *size)));
@@ -151,10 +153,10 @@ fn count(fields: &[Field], version: i16, is_counted: fn(Kind) -> bool) -> usize 
     count
 }
 
-/// Where a struct is.
+/// The position of a struct relative to the filled arrays.
 #[derive(Clone, Copy)]
 enum Position {
-    /// Around filled arrays. It names the existing topic.
+    /// Encloses filled arrays, and names the existing topic.
     Outside { is_top: bool },
     /// In a filled array, at this index. Its own arrays are empty.
     Element(usize),
@@ -166,7 +168,7 @@ struct Writer<'a> {
     is_flexible: bool,
     fill: Fill,
     topic: &'a (String, Uuid),
-    /// Of each filled array.
+    /// Number of elements in each filled array.
     elements: usize,
     name_bytes: usize,
     data_bytes: usize,

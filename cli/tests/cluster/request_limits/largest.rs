@@ -16,7 +16,7 @@ use super::generator::{self, Fill, Topics};
 use super::{GUEST, capped_broker, is_unharmed, send, small_request};
 use crate::revocation::sasl_cluster::{ADMIN, SaslCluster};
 
-/// APIs that take much memory for each element.
+/// APIs with a high memory cost per element.
 const COSTLIEST: [&str; 3] = ["Produce", "DescribeConfigs", "DescribeGroups"];
 
 #[tokio::test(flavor = "multi_thread")]
@@ -25,7 +25,7 @@ async fn the_largest_request_of_every_api_is_answered_or_refused() -> Result<()>
     run(largest).await
 }
 
-/// The same within about a minute: most APIs get a tenth of the elements.
+/// A variant that takes about a minute: most APIs get a tenth of the elements.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_large_request_of_every_api_is_answered_or_refused() -> Result<()> {
     run(|api| {
@@ -44,7 +44,7 @@ async fn a_large_request_of_every_api_is_answered_or_refused() -> Result<()> {
 type Cases = fn(&Api) -> Vec<(i16, Fill)>;
 
 async fn run(cases: Cases) -> Result<()> {
-    // The cap is for requests: topics that they create must not use it up.
+    // The memory cap is meant for requests: the topics that they create must not exhaust it.
     let cluster = capped_broker(&[("max.broker.replicas", "20")]).await?;
     let mut topics = Vec::new();
     for name in [249, 120, 60, 8].map(|length| "t".repeat(length)) {

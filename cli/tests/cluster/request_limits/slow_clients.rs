@@ -18,7 +18,7 @@ use crate::revocation::sasl_cluster::{ADMIN, SaslCluster, authenticate};
 
 const TIMED_OUT: &str = "timed out after receiving";
 
-/// Announces a message of `length` bytes, and sends its beginning.
+/// Sends a length prefix of `length`, followed by only `sent` bytes of the message.
 async fn begin(wire: &mut Wire, length: u32, sent: usize) -> Result<()> {
     wire.send_bytes(&length.to_be_bytes()).await?;
     wire.send_bytes(&vec![0; sent]).await
@@ -41,7 +41,7 @@ async fn slow_senders_of_large_requests_delay_no_producer() -> Result<()> {
         begin(&mut wire, 70_000_000, 8000).await?;
         senders.push(wire);
     }
-    // At this pace the senders stay connected for longer than the producer waits for a response.
+    // At this rate the senders stay connected for longer than the producer waits for a response.
     let steady = join_all(senders.iter_mut().map(|wire| keep_sending(wire, 16 << 10)));
     let requests = async {
         for bytes in [100, 1 << 20, 10 << 20] {
@@ -52,7 +52,7 @@ async fn slow_senders_of_large_requests_delay_no_producer() -> Result<()> {
     };
     tokio::select! {
         answered = requests => answered?,
-        _ = steady => bail!("the producer has waited for the slow senders"),
+        _ = steady => bail!("the slow senders delayed the producer"),
     }
     let trickles = join_all(senders.iter_mut().map(|wire| keep_sending(wire, 1)));
     timeout(RECOVERY_LIMIT, trickles).await?;
@@ -92,7 +92,7 @@ async fn unauthenticated_clients_do_not_delay_long_logins() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_reads_no_responses_is_disconnected() -> Result<()> {
     let cluster = SaslCluster::start(1, &[("connections.max.idle.ms", "5000")]).await?;
-    // Far more than sockets buffer.
+    // The responses far exceed the socket buffers.
     let broker = DescribeConfigsResource::default()
         .with_resource_type(4)
         .with_resource_name("1".into())
@@ -127,7 +127,8 @@ async fn pipelined_requests_are_charged_for_their_decoded_size() -> Result<()> {
             while wire.send_frame(&frame).await.is_ok() {}
         }));
     }
-    // The broker stops processing, and so it closes no connection but for the memory they hold.
+    // The broker stops processing these requests, so memory pressure is its only reason to close a
+    // connection.
     let waited = wait::until("a closed connection", 5 * RECOVERY_LIMIT, async || {
         small_request(&mut other).await?;
         Ok(senders.iter().any(|s| s.is_finished()).then_some(()))
