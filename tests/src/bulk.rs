@@ -1,4 +1,4 @@
-//! Large records in large numbers, for followers to be far behind.
+//! Writes many large records, to make followers lag far behind.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -14,25 +14,25 @@ use crate::read::topic_name;
 use crate::wait;
 use crate::wire::Wire;
 
-/// Bytes of one record, which is a batch of its own.
+/// The size of one record. Each record is its own batch.
 pub const RECORD_BYTES: usize = 64 << 10;
 
 const SERVE_LIMIT: Duration = Duration::from_secs(30);
 
-/// Requests under way at the same time.
+/// Maximum requests in flight.
 const DEPTH: usize = 8;
 
-/// Values begin here, far above those of a [`crate::load::Load`].
+/// The first value, far above those of a [`crate::load::Load`].
 const FIRST_VALUE: u64 = 2_000_000_000;
 
-/// The process of these writes in histories: this and the partition's number.
+/// The history process ID of these writes is this value plus the partition index.
 const PROCESS: u32 = 2_000;
 
-/// Writes `bytes` to one partition through its leader and notes each record in `history`. Each call
-/// for a partition takes another `round`.
+/// Writes `bytes` to one partition through its leader and adds each record to `history`. Each call
+/// for the same partition needs a different `round`.
 ///
 /// # Errors
-/// When anything goes wrong: there is no fault while this runs.
+/// Fails on any error, since no faults are injected while this runs.
 pub async fn write(
     leader: SocketAddr,
     topic: &str,
@@ -57,7 +57,7 @@ pub async fn write(
         let Some(answered) = n.checked_sub(DEPTH as u64).filter(|a| *a < count) else {
             continue;
         };
-        let mut frame = wire.receive_frame().await?.context("an answer")?;
+        let mut frame = wire.receive_frame().await?.context("a response")?;
         let id = sent[usize::try_from(answered)?];
         let answer = Wire::decode::<ProduceRequest>(&mut frame, PRODUCE_VERSION, id)?;
         let told = &answer.responses[0].partition_responses[0];
@@ -68,8 +68,8 @@ pub async fn write(
     Ok(())
 }
 
-/// A leader that has just been elected refuses what it has taken when a busy machine shows it no
-/// majority in time.
+/// Waits until the leader is serving. On a busy machine, a newly elected leader fails the writes it
+/// has accepted if it does not reach a majority in time.
 async fn until_it_serves(wire: &mut Wire, topic: &str, partition: i32) -> Result<()> {
     let asked = ListOffsetsPartition::default()
         .with_partition_index(partition)
@@ -78,19 +78,19 @@ async fn until_it_serves(wire: &mut Wire, topic: &str, partition: i32) -> Result
         .with_name(topic_name(topic))
         .with_partitions(vec![asked]);
     let request = ListOffsetsRequest::default().with_topics(vec![asked]);
-    wait::until("a leader that serves", SERVE_LIMIT, async || {
+    wait::until("the leader to serve requests", SERVE_LIMIT, async || {
         let told = wire.call(&request, 5).await?;
         Ok((told.topics[0].partitions[0].error_code == 0).then_some(()))
     })
     .await
 }
 
-/// A number and bytes that depend on it, so that no two records look alike.
+/// Returns `n` followed by bytes derived from it, so that all records differ.
 fn value(n: u64) -> Vec<u8> {
     let mut value = format!("{n} ").into_bytes();
     let mut state = n;
     while value.len() < RECORD_BYTES {
-        // Steele, Lea and Flood's SplitMix64: incompressible and quick.
+        // Steele, Lea and Flood's SplitMix64: fast, with incompressible output.
         state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut word = state;
         word = (word ^ (word >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

@@ -15,21 +15,21 @@ use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use crate::broker::{Broker, BrokerId};
 use crate::dev;
 
-/// From start to ready, on a busy machine.
+/// The time allowed from start to ready, on a busy machine.
 const READY_LIMIT: Duration = Duration::from_secs(60);
 
 /// Tests that need both processors hold this exclusively.
 static QUIET: RwLock<()> = RwLock::const_new(());
 
-/// Keeps other clusters off the machine, or shares it with them.
-#[expect(dead_code, reason = "the guards are held, never looked at")]
+/// A cluster's exclusive or shared use of the machine.
+#[expect(dead_code, reason = "the guards are held but never read")]
 enum Room {
     Shared(RwLockReadGuard<'static, ()>),
     Alone(RwLockWriteGuard<'static, ()>),
 }
 
-/// The settings of one broker. All but one write every batch to its segment only, which in earnest
-/// they do under load, and leadership goes back soon.
+/// Returns the settings of one broker. All brokers but one write every batch only to its segment,
+/// as production brokers do under load, and leadership returns to the preferred leader quickly.
 fn settings_of(
     id: BrokerId,
     settings: &[(String, String)],
@@ -48,16 +48,17 @@ fn settings_of(
     all
 }
 
-/// What a cluster is started with.
+/// Options for starting a cluster.
 pub struct ClusterOptions {
     pub brokers: BrokerId,
-    /// Further settings of every broker: name and TOML value.
+    /// Additional settings for every broker, as name and TOML value.
     pub settings: Vec<(String, String)>,
-    /// Brokers whose data lies elsewhere (a small file system, say).
+    /// Brokers whose data directory is elsewhere, for example on a small file system.
     pub data_dirs: Vec<(BrokerId, PathBuf)>,
-    /// No other cluster runs meanwhile: for tests whose load needs the whole machine.
+    /// Whether no other cluster may run at the same time, for tests whose load needs the whole
+    /// machine.
     pub alone: bool,
-    /// Brokers run the build before that knows this `metadata.version` at most
+    /// Runs the older build whose highest supported `metadata.version` is this one
     /// ([`previous_binary`]).
     pub previous: Option<u32>,
 }
@@ -74,8 +75,7 @@ impl Default for ClusterOptions {
     }
 }
 
-/// Running brokers; all are killed when it is dropped, and after a failed test their logs are
-/// printed.
+/// Running brokers. Dropping the cluster kills them, and prints their logs if the test failed.
 pub struct Cluster {
     pub brokers: Vec<Broker>,
     binary: PathBuf,
@@ -87,18 +87,18 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Three brokers, ready.
+    /// Starts three brokers and waits until they are ready.
     ///
     /// # Errors
-    /// When they do not come up; the message has their logs.
+    /// Fails if a broker does not become ready. The error includes its log.
     pub async fn start() -> Result<Self> {
         Self::start_with(ClusterOptions::default()).await
     }
 
-    /// Brokers as asked for, ready.
+    /// Starts brokers with `options` and waits until they are ready.
     ///
     /// # Errors
-    /// When they do not come up; the message has their logs.
+    /// Fails if a broker does not become ready. The error includes its log.
     pub async fn start_with(options: ClusterOptions) -> Result<Self> {
         let room = if options.alone {
             Room::Alone(QUIET.write().await)
@@ -144,26 +144,26 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// From now on brokers are started with another binary.
+    /// Sets the binary that brokers are started with from now on.
     pub fn use_binary(&mut self, binary: &Path) {
         binary.clone_into(&mut self.binary);
     }
 
-    /// Starts a further broker, which joins the others, and waits until it is ready.
+    /// Adds a broker to the cluster and waits until it is ready.
     ///
     /// # Errors
-    /// When it does not come up.
+    /// Fails if the broker does not become ready.
     pub async fn join(&mut self, id: BrokerId) -> Result<()> {
         self.start_joining(id)?;
         self.broker_mut(id).wait_ready(READY_LIMIT).await
     }
 
-    /// As [`Cluster::join`], but whether it becomes ready is another question.
+    /// Like [`Cluster::join`], without waiting for readiness.
     ///
     /// # Errors
-    /// When the binary cannot be started.
+    /// Fails if the binary cannot be started.
     pub fn start_joining(&mut self, id: BrokerId) -> Result<()> {
-        let dir = self.dir.as_ref().context("a folder")?;
+        let dir = self.dir.as_ref().context("the cluster directory")?;
         let ports = [free_port()?, free_port()?, free_port()?];
         let broker = Broker::new(id, dir.path(), ports);
         let settings = settings_of(id, &self.settings, self.previous);
@@ -172,10 +172,10 @@ impl Cluster {
         self.start_one(id)
     }
 
-    /// Starts every broker that does not run, and waits until all are ready.
+    /// Starts every broker that is not running and waits until all are ready.
     ///
     /// # Errors
-    /// When one does not come up.
+    /// Fails if a broker does not become ready.
     pub async fn start_all(&mut self) -> Result<()> {
         for broker in self
             .brokers
@@ -190,10 +190,10 @@ impl Cluster {
         Ok(())
     }
 
-    /// Starts one broker again; whether it becomes ready is another question.
+    /// Starts one broker without waiting for readiness.
     ///
     /// # Errors
-    /// When it runs, or the binary cannot be started.
+    /// Fails if the broker is already running or the binary cannot be started.
     pub fn start_one(&mut self, id: BrokerId) -> Result<()> {
         let binary = self.binary.clone();
         self.broker_mut(id).start(&binary)
@@ -202,23 +202,23 @@ impl Cluster {
     /// Starts one broker again and waits until it is ready.
     ///
     /// # Errors
-    /// When it does not come up.
+    /// Fails if the broker does not become ready.
     pub async fn restart(&mut self, id: BrokerId) -> Result<()> {
         self.start_one(id)?;
         self.broker_mut(id).wait_ready(READY_LIMIT).await
     }
 
-    /// Brokers' Kafka addresses, as clients want them.
+    /// The brokers' Kafka addresses as a bootstrap list.
     #[must_use]
     pub fn bootstrap(&self) -> String {
         let all: Vec<String> = self.brokers.iter().map(|b| b.kafka.to_string()).collect();
         all.join(",")
     }
 
-    /// What a command of `tidelog` prints about this cluster; it must succeed.
+    /// Runs a `tidelog` command against this cluster and returns its standard output.
     ///
     /// # Errors
-    /// When it does not, with what it says.
+    /// Fails with the command's standard error if the command fails.
     pub fn command(&self, args: &[&str]) -> Result<String> {
         let output = dev::run(&[args, &["--bootstrap", &self.bootstrap()]].concat())?;
         let errors = String::from_utf8_lossy(&output.stderr);
@@ -226,20 +226,20 @@ impl Cluster {
         Ok(String::from_utf8(output.stdout)?)
     }
 
-    /// What a command says about this cluster that must fail.
+    /// Runs a `tidelog` command that is expected to fail, and returns its standard error.
     ///
     /// # Errors
-    /// When it succeeds.
+    /// Fails if the command succeeds.
     pub fn refused(&self, args: &[&str]) -> Result<String> {
         let output = dev::run(&[args, &["--bootstrap", &self.bootstrap()]].concat())?;
         ensure!(!output.status.success(), "{args:?} succeeded");
         Ok(String::from_utf8(output.stderr)?)
     }
 
-    /// The broker of that id.
+    /// The broker with this ID.
     ///
     /// # Panics
-    /// When there is none.
+    /// Panics if the cluster has no such broker.
     #[must_use]
     pub fn broker(&self, id: BrokerId) -> &Broker {
         self.brokers
@@ -248,10 +248,10 @@ impl Cluster {
             .expect("a broker of this cluster")
     }
 
-    /// The broker of that id.
+    /// The broker with this ID.
     ///
     /// # Panics
-    /// When there is none.
+    /// Panics if the cluster has no such broker.
     pub fn broker_mut(&mut self, id: BrokerId) -> &mut Broker {
         self.brokers
             .iter_mut()
@@ -262,7 +262,8 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        // A test that returns an error does not panic: `TIDELOG_TEST_KEEP=1` keeps its traces too.
+        // A test that returns an error does not panic. Set `TIDELOG_TEST_KEEP=1` to keep its files
+        // too.
         if !std::thread::panicking() && std::env::var_os("TIDELOG_TEST_KEEP").is_none() {
             return;
         }
@@ -271,18 +272,18 @@ impl Drop for Cluster {
         }
         if let Some(dir) = self.dir.take() {
             eprintln!(
-                "--- everything of this cluster is kept in {}",
+                "--- the files of this cluster are kept in {}",
                 dir.keep().display()
             );
         }
     }
 }
 
-/// A port nobody listens on. Below the range the kernel gives to outgoing connections, so that no
-/// client of a parallel test takes it before the broker does.
+/// Returns an unused port. It is below the kernel's ephemeral range, so that a client of a parallel
+/// test cannot take it before the broker binds it.
 ///
 /// # Errors
-/// When all ports of the range are in use.
+/// Fails if all ports in the range are in use.
 pub fn free_port() -> Result<u16> {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let first = 10_000 + (std::process::id() % 200) as u16 * 100;
@@ -292,14 +293,14 @@ pub fn free_port() -> Result<u16> {
             return Ok(port);
         }
     }
-    bail!("no free port from {first} on")
+    bail!("no free port in the range starting at {first}")
 }
 
-/// The broker's binary: beside this test's own, of the same profile. Cargo builds it before the
-/// tests of its package; `TIDELOG_BIN` names another.
+/// The broker binary of the same profile as this test. Cargo builds it before the tests of its
+/// package. `TIDELOG_BIN` overrides the path.
 ///
 /// # Errors
-/// When it is not there.
+/// Fails if the binary does not exist.
 pub fn binary() -> Result<&'static Path> {
     static BINARY: OnceLock<PathBuf> = OnceLock::new();
     if let Some(path) = BINARY.get() {
@@ -310,23 +311,24 @@ pub fn binary() -> Result<&'static Path> {
         None => {
             let exe = std::env::current_exe()?;
             let profile = exe.ancestors().nth(2);
-            profile.context("a profile's folder")?.join("tidelog")
+            profile.context("the profile directory")?.join("tidelog")
         }
     };
     let shown = path.display();
-    ensure!(path.exists(), "no {shown}: `cargo build` makes it");
+    ensure!(path.exists(), "{shown} does not exist: run `cargo build`");
     Ok(BINARY.get_or_init(|| path))
 }
 
-/// The binary of an older build, whose brokers the present one's run beside during an upgrade: of
-/// one that knows this `metadata.version` at most. `tests/previous` builds it on first use, so
-/// tests that call this are `#[ignore]`d and run by `.ci/run` or `.ci/full`.
+/// The binary of the older build whose highest supported `metadata.version` is `version`, for
+/// upgrade tests. `tests/previous` builds it on first use, so tests that call this are `#[ignore]`d
+/// and run by `.ci/run` or `.ci/full`.
 ///
 /// # Errors
-/// When it cannot be built.
+/// Fails if the binary cannot be built.
 pub fn previous_binary(version: u32) -> Result<PathBuf> {
     type Found = Result<PathBuf, String>;
-    /// By version. Who comes second waits for the build of that one only: load may be under way.
+    /// Keyed by version, so that a caller waits only for the build that it needs: its test may have
+    /// load running.
     static BINARIES: Mutex<BTreeMap<u32, Arc<OnceLock<Found>>>> = Mutex::new(BTreeMap::new());
     static BUILDING: Mutex<()> = Mutex::new(());
     let binary = {
@@ -342,20 +344,24 @@ pub fn previous_binary(version: u32) -> Result<PathBuf> {
         let output = build.stderr(Stdio::inherit()).output();
         let output = output.map_err(|error| format!("{}: {error}", script.display()))?;
         if !output.status.success() {
-            return Err(format!("{} ended with {}", script.display(), output.status));
+            return Err(format!(
+                "{} exited with {}",
+                script.display(),
+                output.status
+            ));
         }
         let path = String::from_utf8(output.stdout).map_err(|error| error.to_string())?;
         Ok(PathBuf::from(path.trim()))
     });
     match found {
         Ok(path) => Ok(path.clone()),
-        Err(error) => bail!("no binary of the build before: {error}"),
+        Err(error) => bail!("cannot build the previous binary: {error}"),
     }
 }
 
-/// Takes away what cargo told this process about the package of the tests. Build scripts (ring's)
-/// ask for the same variables: with other values cargo would build ring, and all that needs it,
-/// again, now and in the next call without them.
+/// Removes the variables that cargo set for the test package. Build scripts such as ring's depend
+/// on the same variables, so different values would make cargo rebuild ring and its dependents,
+/// both now and in the next build without them.
 fn forget_package(command: &mut Command) {
     for (name, _) in std::env::vars_os() {
         let told = name.to_string_lossy();

@@ -1,4 +1,4 @@
-//! `tidelog dev` as its own process, and other runs of the binary.
+//! `tidelog dev` as a child process, and other invocations of the binary.
 
 use std::fs::{self, File};
 use std::net::{SocketAddr, TcpListener};
@@ -18,22 +18,23 @@ const STOP_LIMIT: Duration = Duration::from_secs(40);
 /// Offsets of the other ports from a broker's client port, as `tidelog dev` chooses them.
 const OFFSETS: [u16; 3] = [0, 100, 200];
 
-/// A running `tidelog dev`; killed, and its brokers with it, when dropped.
+/// A running `tidelog dev`. Dropping it kills the process and its brokers.
 pub struct Dev {
     process: Child,
     out: PathBuf,
 }
 
-/// A base port at which three brokers find all their ports free, away from those of
+/// Returns a base port for which all ports of three brokers are free, outside the range of
 /// [`crate::Cluster`].
 ///
 /// # Errors
-/// When there is none.
+/// Fails if there is no such port.
 pub fn free_base_port() -> Result<u16> {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let first = 3_000 + (std::process::id() % 18) as u16 * 300;
     for _ in 0..33 {
-        // Three ports from here, and those 100 and 200 above: neighbours never meet.
+        // Each base uses three consecutive ports and those 100 and 200 above, so adjacent bases
+        // never overlap.
         let base = first + NEXT.fetch_add(1, Ordering::Relaxed) % 33 * 3;
         let mut ports = OFFSETS
             .iter()
@@ -42,19 +43,19 @@ pub fn free_base_port() -> Result<u16> {
             return Ok(base);
         }
     }
-    bail!("no free ports from {first} on")
+    bail!("no free ports in the range starting at {first}")
 }
 
-/// The client address of the `n`-th broker of a dev cluster, from 0.
+/// The client address of broker `n` of a dev cluster, counting from 0.
 #[must_use]
 pub fn kafka(base_port: u16, n: u16) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], base_port + n))
 }
 
-/// Runs the binary to its end.
+/// Runs the binary to completion.
 ///
 /// # Errors
-/// When it cannot be started.
+/// Fails if the binary cannot be started.
 pub fn run(args: &[&str]) -> Result<Output> {
     let mut command = Command::new(binary()?);
     command.args(args).stdin(Stdio::null());
@@ -62,10 +63,10 @@ pub fn run(args: &[&str]) -> Result<Output> {
 }
 
 impl Dev {
-    /// Starts `tidelog dev` with these arguments; what it prints goes to `out`.
+    /// Starts `tidelog dev` with `args` and writes its output to `out`.
     ///
     /// # Errors
-    /// When the binary cannot be started.
+    /// Fails if the binary cannot be started.
     pub fn start(args: &[&str], out: &Path) -> Result<Self> {
         let log = File::create(out)?;
         let process = Command::new(binary()?)
@@ -81,16 +82,16 @@ impl Dev {
         })
     }
 
-    /// What it has printed so far.
+    /// The output so far.
     #[must_use]
     pub fn printed(&self) -> String {
         fs::read_to_string(&self.out).unwrap_or_default()
     }
 
-    /// Waits until it has printed a text; fails at once when it ends before.
+    /// Waits until the output contains `text`. Fails immediately if the process exits first.
     ///
     /// # Errors
-    /// When it is not printed in time.
+    /// Fails if the text is not printed in time.
     pub async fn prints(&mut self, text: &str, limit: Duration) -> Result<()> {
         let ended = wait::until(text, limit, async || {
             if self.printed().contains(text) {
@@ -101,26 +102,26 @@ impl Dev {
         .await;
         match ended {
             Ok(None) => Ok(()),
-            Ok(Some(status)) => bail!("ended with {status}:\n{}", self.printed()),
+            Ok(Some(status)) => bail!("exited with {status}:\n{}", self.printed()),
             Err(error) => Err(error.context(self.printed())),
         }
     }
 
-    /// SIGTERM, and waits for the end.
+    /// Sends SIGTERM and waits for the process to exit.
     ///
     /// # Errors
-    /// When it does not end in time.
+    /// Fails if the process does not exit in time.
     pub async fn stop(&mut self) -> Result<ExitStatus> {
         kill_process(Pid::from_child(&self.process), Signal::TERM)?;
         self.end(STOP_LIMIT).await
     }
 
-    /// Waits until it ends by itself.
+    /// Waits for the process to exit by itself.
     ///
     /// # Errors
-    /// When it does not in time.
+    /// Fails if the process does not exit in time.
     pub async fn end(&mut self, limit: Duration) -> Result<ExitStatus> {
-        let ended = wait::until("tidelog dev ends", limit, async || {
+        let ended = wait::until("tidelog dev exits", limit, async || {
             Ok(self.process.try_wait()?)
         });
         ended.await.with_context(|| self.printed())

@@ -1,4 +1,5 @@
-//! Consumer groups by hand: who coordinates, and a member that does only what it is told.
+//! Raw consumer group requests: coordinator lookup, and a member that the test drives request by
+//! request.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,7 +23,7 @@ use crate::wire::Wire;
 use crate::{Broker, wait};
 
 const COORDINATOR_LIMIT: Duration = Duration::from_secs(30);
-/// Versions that are simple to fill in.
+/// API versions whose requests are simple to build.
 const JOIN_VERSION: i16 = 5;
 const FETCH_VERSION: i16 = 8;
 
@@ -34,11 +35,11 @@ fn group_id(group: &str) -> GroupId {
     GroupId(text(group))
 }
 
-/// The groups that a broker coordinates. As Kafka's clients do, it asks again while a coordinator of
-/// any group still reads its log.
+/// Lists the groups that a broker coordinates. Like Kafka's clients, it retries while any
+/// coordinator is still loading.
 ///
 /// # Errors
-/// When that takes too long, or the broker refuses.
+/// Fails on a timeout or an error response.
 pub async fn list(
     wire: &mut Wire,
     request: &ListGroupsRequest,
@@ -54,15 +55,15 @@ pub async fn list(
     Ok(listed.groups)
 }
 
-/// The living broker that coordinates a group and serves it.
+/// Returns the running broker that coordinates a group, once it serves requests.
 ///
 /// # Errors
-/// When there is none in time.
+/// Fails if no coordinator is found in time.
 pub async fn coordinator<'a>(cluster: &'a Cluster, group: &str) -> Result<&'a Broker> {
     let what = format!("a coordinator of {group}");
     let id = wait::until(&what, COORDINATOR_LIMIT, async || {
         for broker in cluster.brokers.iter().filter(|b| b.is_started()) {
-            // It may have been struck a moment ago: the others know as well.
+            // The broker may just have been killed. The others can respond too.
             let Ok(mut wire) = Wire::connect(broker.kafka).await else {
                 continue;
             };
@@ -70,7 +71,11 @@ pub async fn coordinator<'a>(cluster: &'a Cluster, group: &str) -> Result<&'a Br
             let Ok(found) = wire.call(&find, 4).await else {
                 continue;
             };
-            let found = found.coordinators.into_iter().next().context("an answer")?;
+            let found = found
+                .coordinators
+                .into_iter()
+                .next()
+                .context("a coordinator in the response")?;
             let known = cluster.brokers.iter().find(|b| b.id == found.node_id.0);
             let Some(named) = known.filter(|b| found.error_code == 0 && b.is_started()) else {
                 continue;
@@ -88,10 +93,10 @@ pub async fn coordinator<'a>(cluster: &'a Cluster, group: &str) -> Result<&'a Br
     Ok(cluster.broker(id))
 }
 
-/// The group's committed offsets, as the broker at the other end knows them.
+/// Fetches the group's committed offsets from the connected broker.
 ///
 /// # Errors
-/// When it does not coordinate the group, with Kafka's error in the text.
+/// Fails with the Kafka error name if the broker does not coordinate the group.
 pub async fn offsets(wire: &mut Wire, group: &str) -> Result<BTreeMap<(String, i32), i64>> {
     let asked = OffsetFetchRequestGroup::default()
         .with_group_id(group_id(group))
@@ -112,7 +117,7 @@ pub async fn offsets(wire: &mut Wire, group: &str) -> Result<BTreeMap<(String, i
         .collect())
 }
 
-/// Who commits: the generation and the member, or nobody.
+/// The generation and member ID that a commit is sent with.
 #[derive(Clone, Debug)]
 pub struct Committer {
     pub generation: i32,
@@ -120,7 +125,7 @@ pub struct Committer {
 }
 
 impl Committer {
-    /// One that is no member of the group.
+    /// A committer that is not a member of the group.
     #[must_use]
     pub fn nobody() -> Self {
         Self {
@@ -130,10 +135,10 @@ impl Committer {
     }
 }
 
-/// Commits one offset; what the broker says.
+/// Commits one offset and returns the broker's error, if any.
 ///
 /// # Errors
-/// When the connection fails.
+/// Fails if the connection fails.
 pub async fn commit(
     wire: &mut Wire,
     group: &str,
@@ -144,10 +149,11 @@ pub async fn commit(
     commit_all(wire, group, by, topic, &[offset]).await
 }
 
-/// Commits the offsets of partitions 0, 1, ... in one request; what the broker says of the first.
+/// Commits the offsets of partitions 0, 1, ... in one request and returns the first partition's
+/// error, if any.
 ///
 /// # Errors
-/// When the connection fails.
+/// Fails if the connection fails.
 pub async fn commit_all(
     wire: &mut Wire,
     group: &str,
@@ -170,15 +176,15 @@ pub async fn commit_all(
         .with_member_id(text(by.member.clone()))
         .with_topics(vec![topic]);
     let answer = wire.call(&request, 8).await?;
-    let topic = answer.topics.first().context("a topic in the answer")?;
+    let topic = answer.topics.first().context("a topic in the response")?;
     let partition = topic.partitions.first().context("a partition")?;
     Ok(ResponseError::try_from_code(partition.error_code))
 }
 
-/// Joins as the group's only member and syncs; with a given id as the member that has it.
+/// Joins and syncs as the group's only member. A non-empty `member` rejoins with that ID.
 ///
 /// # Errors
-/// When the group refuses, or has more members.
+/// Fails if the coordinator returns an error or the group has other members.
 pub async fn join_alone(wire: &mut Wire, group: &str, member: &str) -> Result<Committer> {
     let protocol = JoinGroupRequestProtocol::default()
         .with_name(text("by-hand"))
@@ -196,7 +202,10 @@ pub async fn join_alone(wire: &mut Wire, group: &str, member: &str) -> Result<Co
         joined = wire.call(&request, JOIN_VERSION).await?;
     }
     ensure!(joined.error_code == 0, "JoinGroup: {}", joined.error_code);
-    ensure!(joined.members.len() == 1, "not alone: {joined:?}");
+    ensure!(
+        joined.members.len() == 1,
+        "the group has other members: {joined:?}"
+    );
     let assignment = SyncGroupRequestAssignment::default()
         .with_member_id(joined.member_id.clone())
         .with_assignment(Bytes::from_static(b"all of it"));
@@ -213,10 +222,10 @@ pub async fn join_alone(wire: &mut Wire, group: &str, member: &str) -> Result<Co
     })
 }
 
-/// A heartbeat; what the broker says.
+/// Sends a heartbeat and returns the broker's error, if any.
 ///
 /// # Errors
-/// When the connection fails.
+/// Fails if the connection fails.
 pub async fn heartbeat(
     wire: &mut Wire,
     group: &str,

@@ -1,5 +1,5 @@
-//! What an operator does beside topics: what has settings, who leads, who is taken out of a group
-//! or a transaction.
+//! Admin operations other than topic management: config resources, leader elections, removing group
+//! members and aborting transactions.
 
 use super::ground::{client, fresh, member, topic, write};
 use anyhow::{Context, Result, ensure};
@@ -10,7 +10,7 @@ use tidelog_client::{
     StartPosition, TopicPartition,
 };
 
-/// Asks again for a while: news takes a moment to reach every broker.
+/// Paces retries until a deadline, because metadata takes a moment to reach every broker.
 struct Patience(Instant);
 
 impl Patience {
@@ -25,7 +25,7 @@ impl Patience {
     }
 }
 
-/// Topics, brokers, and the groups that have settings of their own.
+/// Lists topics, brokers, and the groups that have config overrides.
 pub async fn what_has_settings_is_listed(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "listed", 1).await?;
     let admin = Admin::new(client(bootstrap)).await?;
@@ -48,7 +48,9 @@ pub async fn what_has_settings_is_listed(bootstrap: &str) -> Result<()> {
         if expected.iter().all(|resource| listed.contains(resource)) {
             break;
         }
-        patience.wait("a topic, a broker or a group").await?;
+        patience
+            .wait("a topic, broker or group is not listed")
+            .await?;
     }
     let entries = admin.describe_configs(&group).await?;
     let interval = entries
@@ -59,8 +61,8 @@ pub async fn what_has_settings_is_listed(bootstrap: &str) -> Result<()> {
     Ok(())
 }
 
-/// The preferred leader leads a new topic already, which is told for each partition; partitions
-/// that are not there are told too.
+/// A new topic is already led by its preferred leader, which is reported per partition. Unknown
+/// partitions are reported too.
 pub async fn leaders_are_elected_where_that_is_needed(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "elect", 1).await?;
     let admin = Admin::new(client(bootstrap)).await?;
@@ -83,7 +85,9 @@ pub async fn leaders_are_elected_where_that_is_needed(bootstrap: &str) -> Result
         if code(&place) == Some(ErrorCode::ELECTION_NOT_NEEDED) {
             break;
         }
-        patience.wait("the preferred leader leads").await?;
+        patience
+            .wait("the preferred leader was not elected")
+            .await?;
     }
     let info = admin.describe_topic(&topic).await?;
     let partition = &info.partitions[0];
@@ -91,8 +95,8 @@ pub async fn leaders_are_elected_where_that_is_needed(bootstrap: &str) -> Result
     Ok(())
 }
 
-/// A partition moves from one broker to two others, where there are some, and is listed no more;
-/// what cannot be is told, also of a broker to forget.
+/// A partition is reassigned from one broker to two others, if available, and is then no longer
+/// listed. Invalid reassignments and unregistering an unknown broker return errors.
 pub async fn partitions_move_to_other_brokers(bootstrap: &str) -> Result<()> {
     let admin = Admin::new(client(bootstrap)).await?;
     let brokers = admin.describe_cluster().await?.brokers;
@@ -108,7 +112,7 @@ pub async fn partitions_move_to_other_brokers(bootstrap: &str) -> Result<()> {
     let place = TopicPartition::new(topic.as_str(), 0);
     let places = [place.clone()];
 
-    // On a cluster of one there is nowhere to go; what is refused is the same.
+    // A single-broker cluster has no other target, but returns the same errors.
     let target: Vec<i32> = ids.iter().rev().take(2).copied().collect();
     let missing = TopicPartition::new(fresh("missing").as_str(), 0);
     let asked = [
@@ -137,7 +141,7 @@ pub async fn partitions_move_to_other_brokers(bootstrap: &str) -> Result<()> {
         if moving.is_empty() && !listed && replicas == target {
             break;
         }
-        patience.wait("the end of the move").await?;
+        patience.wait("the reassignment did not complete").await?;
     }
     let config = ConsumerConfig::default().with_wait_max(Duration::from_millis(100));
     let mut consumer = Consumer::new(client(bootstrap), config).await?;
@@ -167,7 +171,8 @@ pub async fn partitions_move_to_other_brokers(bootstrap: &str) -> Result<()> {
     Ok(())
 }
 
-/// Members, static ones too, are out of the group at once, and are told so.
+/// Removed members, including static ones, leave the group immediately and are then reported as
+/// unknown.
 pub async fn members_are_taken_out_of_a_group(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "taken-out", 2).await?;
     write(bootstrap, &topic, 2, 0..2).await?;
@@ -179,10 +184,13 @@ pub async fn members_are_taken_out_of_a_group(bootstrap: &str) -> Result<()> {
     reader.next_record().await?;
     let members = admin.describe_group(&topic).await?.members;
     ensure!(members.len() == 1 && members[0].instance_id.as_deref() == Some("first"));
-    // Nobody calls it any more, and a static member does not say goodbye: its session holds.
+    // The consumer stops polling. A static member sends no LeaveGroup, so its session stays alive.
     drop(reader);
     let before = admin.describe_group(&topic).await?.members;
-    ensure!(before.len() == 1, "a static member has left by itself");
+    ensure!(
+        before.len() == 1,
+        "a static member left without being removed"
+    );
     let taken = admin.remove_group_members(&topic, &members, "moved");
     taken.await?;
     let after = admin.describe_group(&topic).await?;
@@ -191,7 +199,7 @@ pub async fn members_are_taken_out_of_a_group(bootstrap: &str) -> Result<()> {
         "{after:?}"
     );
     let again = admin.remove_group_members(&topic, &members, "moved").await;
-    let code = again.err().context("taken out twice")?.code();
+    let code = again.err().context("the member was removed twice")?.code();
     ensure!(code == Some(ErrorCode::UNKNOWN_MEMBER_ID), "{code:?}");
     Ok(())
 }
@@ -201,8 +209,8 @@ async fn open_transaction(bootstrap: &str, topic: &str) -> Result<Producer> {
     Ok(Producer::new(client(bootstrap), config).await?)
 }
 
-/// A fenced producer's transaction is aborted and it can do nothing more; who comes next is given
-/// the next epoch.
+/// A fenced producer's transaction is aborted and its further operations fail. The next producer
+/// gets a higher epoch.
 pub async fn a_producer_is_fenced_by_an_operator(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "fenced", 1).await?;
     let producer = open_transaction(bootstrap, &topic).await?;
@@ -217,12 +225,16 @@ pub async fn a_producer_is_fenced_by_an_operator(bootstrap: &str) -> Result<()> 
     let after = admin.describe_transaction(&topic).await?;
     ensure!(after.state != "Ongoing", "{after:?}");
     ensure!(after.producer_epoch > before.producer_epoch, "{after:?}");
-    let error = transaction.commit().await.err().context("it committed")?;
+    let error = transaction
+        .commit()
+        .await
+        .err()
+        .context("the fenced producer committed")?;
     ensure!(matches!(error, Error::Fenced { .. }), "{error}");
     Ok(())
 }
 
-/// The producer that has a transaction open in the partition.
+/// Returns the producer that has an open transaction in the partition.
 async fn open_in(admin: &Admin, place: &TopicPartition) -> Result<Option<PartitionProducer>> {
     let producers = admin.describe_producers(place).await?;
     let mut open = producers
@@ -231,7 +243,8 @@ async fn open_in(admin: &Admin, place: &TopicPartition) -> Result<Option<Partiti
     Ok(open.next())
 }
 
-/// What an operator aborts in a partition is gone there, and what came after it is seen.
+/// A transaction that an operator aborts in a partition stays hidden, and the records after it
+/// become visible.
 pub async fn a_hanging_transaction_is_aborted(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "hanging", 1).await?;
     let place = TopicPartition::new(topic.as_str(), 0);
@@ -254,12 +267,18 @@ pub async fn a_hanging_transaction_is_aborted(bootstrap: &str) -> Result<()> {
     let start = [(topic.as_str(), 0, StartPosition::Earliest)];
     consumer.assign(start).await?;
     let early = tokio::time::timeout(Duration::from_millis(300), consumer.next_record()).await;
-    ensure!(early.is_err(), "{early:?} is seen before the end");
+    ensure!(
+        early.is_err(),
+        "{early:?} is visible before the transaction has ended"
+    );
     let aborted = admin.abort_hanging(&place, 0).await?;
     ensure!(aborted == hanging.producer_id, "{aborted}");
     let again = admin.abort_hanging(&place, 0).await;
     ensure!(matches!(again, Err(Error::Config { .. })), "{again:?}");
-    ensure!(open_in(&admin, &place).await?.is_none(), "it is still open");
+    ensure!(
+        open_in(&admin, &place).await?.is_none(),
+        "the transaction is still open"
+    );
     let first = consumer.next_record().await?;
     ensure!(first.value.as_deref() == Some(b"5"), "{first:?}");
     Ok(())

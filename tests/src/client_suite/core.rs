@@ -16,8 +16,8 @@ async fn reader(bootstrap: &str, config: ConsumerConfig) -> Result<Consumer> {
     Ok(Consumer::new(client(bootstrap), config).await?)
 }
 
-/// Key, value, null, headers in order and repeated, and the time come back as they were sent, with
-/// every codec, and so does what has none of them.
+/// Keys, values, nulls, ordered and repeated headers, and timestamps round-trip with every codec.
+/// So does a record that has none of them.
 pub async fn records_come_back_as_they_were_sent(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "records", 1).await?;
     let mut sent = Vec::new();
@@ -61,7 +61,7 @@ pub async fn records_come_back_as_they_were_sent(bootstrap: &str) -> Result<()> 
     Ok(())
 }
 
-/// Much more than the buffer has room for goes through it, in order, and close() waits for all.
+/// Far more data than fits in the buffer is delivered in order, and `close()` waits for all of it.
 pub async fn a_full_buffer_waits_and_close_loses_nothing(bootstrap: &str) -> Result<()> {
     const RECORDS: u32 = 3_000;
     let topic = topic(bootstrap, "pressure", 3).await?;
@@ -108,7 +108,7 @@ pub async fn a_full_buffer_waits_and_close_loses_nothing(bootstrap: &str) -> Res
     Ok(())
 }
 
-/// By key as Kafka does, round robin over all, or as the caller says.
+/// Partitions by key as Kafka does, round robin, or with a custom function.
 pub async fn each_partitioner_chooses_as_it_says(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "partitioner", 5).await?;
     let place = async |partitioner: Partitioner, keys: &[&str]| -> Result<Vec<i32>> {
@@ -134,7 +134,7 @@ pub async fn each_partitioner_chooses_as_it_says(bootstrap: &str) -> Result<()> 
     Ok(())
 }
 
-/// All acknowledgements, and topics and partitions that do not exist.
+/// Covers every `acks` setting, and topics and partitions that do not exist.
 pub async fn acks_and_errors_are_told(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "acks", 1).await?;
     for acks in [Acks::None, Acks::Leader, Acks::All] {
@@ -174,7 +174,7 @@ pub async fn acks_and_errors_are_told(bootstrap: &str) -> Result<()> {
     Ok(())
 }
 
-/// Each policy does what it says with an offset that is not there.
+/// Each offset reset policy handles an out-of-range offset as documented.
 pub async fn an_offset_out_of_range_is_reset_or_told(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "reset", 1).await?;
     write(bootstrap, &topic, 1, 0..10).await?;
@@ -183,7 +183,11 @@ pub async fn an_offset_out_of_range_is_reset_or_told(bootstrap: &str) -> Result<
 
     let mut strict = reader(bootstrap, with(OffsetReset::Fail)).await?;
     strict.assign(start).await?;
-    let error = strict.next().await.err().context("it went on")?;
+    let error = strict
+        .next()
+        .await
+        .err()
+        .context("the consumer continued after an out-of-range offset")?;
     ensure!(
         error.code() == Some(tidelog_client::ErrorCode::OFFSET_OUT_OF_RANGE),
         "{error}"
@@ -200,7 +204,7 @@ pub async fn an_offset_out_of_range_is_reset_or_told(bootstrap: &str) -> Result<
     Ok(())
 }
 
-/// Partitions and settings of topics, and the ends of partitions.
+/// Covers adding partitions, altering topic configs and listing end offsets.
 pub async fn topics_are_administered(bootstrap: &str) -> Result<()> {
     use tidelog_client::{ConfigChange, ConfigResource};
     let name = topic(bootstrap, "admin", 2).await?;
@@ -209,7 +213,7 @@ pub async fn topics_are_administered(bootstrap: &str) -> Result<()> {
     let resource = ConfigResource::Topic(name.clone());
     let change = [ConfigChange::Set("retention.ms".into(), "123456".into())];
     admin.alter_configs(&resource, &change, false).await?;
-    // News of it takes a moment to reach the broker that is asked.
+    // The change takes a moment to reach the broker that serves the request.
     let began = std::time::Instant::now();
     loop {
         let configs = admin.describe_configs(&resource).await?;
@@ -238,8 +242,8 @@ pub async fn topics_are_administered(bootstrap: &str) -> Result<()> {
     Ok(())
 }
 
-/// A topic that gets a deleted one's name is another one: records say which they are of, and a
-/// second deletion by the first one's id does nothing to it.
+/// A topic recreated under the same name is a different topic: records carry its ID, and deleting
+/// the old ID again does not affect it.
 pub async fn a_topic_is_told_from_an_earlier_one_of_its_name(bootstrap: &str) -> Result<()> {
     let name = topic(bootstrap, "again", 1).await?;
     let admin = Admin::new(client(bootstrap)).await?;
@@ -247,7 +251,7 @@ pub async fn a_topic_is_told_from_an_earlier_one_of_its_name(bootstrap: &str) ->
     ensure!(write_one(bootstrap, &name, "first").await? == first);
     admin.delete_topic_by_id(first).await?;
     let began = std::time::Instant::now();
-    // A broker of Kafka may still remember the one that is deleted.
+    // A Kafka broker may still have the deleted topic in its metadata.
     while let Err(error) = create(bootstrap, &name, 1).await {
         ensure!(began.elapsed() < Duration::from_secs(15), "{error:#}");
         tokio::time::sleep(Duration::from_millis(50)).await;
@@ -275,7 +279,7 @@ pub async fn a_topic_is_told_from_an_earlier_one_of_its_name(bootstrap: &str) ->
     Ok(())
 }
 
-/// The id of the topic that it was written to.
+/// Writes one record and returns the ID of the topic that received it.
 async fn write_one(bootstrap: &str, topic: &str, text: &'static str) -> Result<[u8; 16]> {
     let producer = Producer::new(client(bootstrap), ProducerConfig::default()).await?;
     let at = producer.send(Record::new(topic, text)).await?.await?;
@@ -283,7 +287,7 @@ async fn write_one(bootstrap: &str, topic: &str, text: &'static str) -> Result<[
     Ok(at.topic_id)
 }
 
-/// Deleting records moves the beginning; producers and replicas are told.
+/// Deleting records advances the log start offset. Producers and replicas can be described.
 pub async fn records_are_deleted_and_replicas_shown(bootstrap: &str) -> Result<()> {
     let name = topic(bootstrap, "trimmed", 1).await?;
     write(bootstrap, &name, 1, 0..9).await?;
@@ -300,7 +304,10 @@ pub async fn records_are_deleted_and_replicas_shown(bootstrap: &str) -> Result<(
     };
     let starts = delete(Some(4)).await?;
     ensure!(starts[&place] == 4, "{starts:?}");
-    let error = delete(Some(10)).await.err().context("after the end")?;
+    let error = delete(Some(10))
+        .await
+        .err()
+        .context("deleting beyond the end offset succeeded")?;
     ensure!(error.code() == Some(tidelog_client::ErrorCode::OFFSET_OUT_OF_RANGE));
     let first = admin.offsets([(name.clone(), 0, StartPosition::Earliest)]);
     ensure!(first.await?[0].2 == 4);
@@ -315,7 +322,7 @@ pub async fn records_are_deleted_and_replicas_shown(bootstrap: &str) -> Result<(
     Ok(())
 }
 
-/// Assigning anew forgets what was fetched before, and lag goes down as records are read.
+/// A new assignment discards prefetched records, and lag decreases as records are read.
 pub async fn lag_and_positions_follow_what_is_handed_out(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "lag", 2).await?;
     write(bootstrap, &topic, 2, 0..20).await?;

@@ -1,4 +1,4 @@
-//! The client's examples, run as its users run them.
+//! Runs the client's examples as users run them.
 
 use super::ground::{DOUBLER, create, fresh, topic, write};
 use anyhow::{Result, anyhow, ensure};
@@ -34,7 +34,8 @@ example!(retry_dlq_example, "../../../client/examples/retry_dlq.rs");
 example!(admin_example, "../../../client/examples/admin.rs");
 example!(queue_example, "../../../client/examples/queue.rs");
 
-/// Runs one to its end on a thread of its own: examples return errors that stay on their thread.
+/// Runs an example to completion on its own thread, because the errors that examples return are not
+/// `Send`.
 async fn run<T: Send + 'static>(
     example: impl AsyncFnOnce() -> Result<T, Box<dyn Error>> + Send + 'static,
 ) -> Result<T> {

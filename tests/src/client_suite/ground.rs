@@ -1,4 +1,4 @@
-//! Topics and records to check with.
+//! Fixtures for topics and records.
 
 use anyhow::{Context, Result};
 use std::collections::BTreeMap;
@@ -10,11 +10,11 @@ use tidelog_client::{
 };
 use tokio::sync::Mutex;
 
-/// Held while the example runs that doubles numbers, the present one or the released one: both have
-/// the same group and transactional id.
+/// Held while the example that doubles numbers runs. Its current and released versions use the same
+/// group and transactional ID.
 pub static DOUBLER: Mutex<()> = Mutex::const_new(());
 
-/// A name nobody else uses.
+/// Returns a unique name.
 #[must_use]
 pub fn fresh(prefix: &str) -> String {
     static NEXT: AtomicU32 = AtomicU32::new(0);
@@ -26,7 +26,8 @@ pub fn fresh(prefix: &str) -> String {
     )
 }
 
-/// How to reach the cluster; impatient, so that a defect is found within the limit of a check.
+/// The client configuration. Its call timeout is short, so that a defect surfaces before the check
+/// times out.
 #[must_use]
 pub fn client(bootstrap: &str) -> ClientConfig {
     let mut config = ClientConfig::new(bootstrap);
@@ -34,20 +35,20 @@ pub fn client(bootstrap: &str) -> ClientConfig {
     config
 }
 
-/// A new topic.
+/// Creates a topic with a unique name.
 ///
 /// # Errors
-/// When it cannot be created.
+/// Fails if the topic cannot be created.
 pub async fn topic(bootstrap: &str, prefix: &str, partitions: i32) -> Result<String> {
     let name = fresh(prefix);
     create(bootstrap, &name, partitions).await?;
     Ok(name)
 }
 
-/// Creates a topic of this name.
+/// Creates a topic with the given name.
 ///
 /// # Errors
-/// When it cannot be created.
+/// Fails if the topic cannot be created.
 pub async fn create(bootstrap: &str, name: &str, partitions: i32) -> Result<()> {
     let admin = Admin::new(client(bootstrap)).await?;
     let new = NewTopic {
@@ -61,10 +62,10 @@ pub async fn create(bootstrap: &str, name: &str, partitions: i32) -> Result<()> 
         .context("create the topic")
 }
 
-/// Writes the numbers as text, spread over the partitions one by one.
+/// Writes the numbers as text, round robin over the partitions.
 ///
 /// # Errors
-/// When one of them cannot be written.
+/// Fails if a record cannot be written.
 pub async fn write(
     bootstrap: &str,
     topic: &str,
@@ -75,16 +76,16 @@ pub async fn write(
     for number in numbers {
         let record = Record::new(topic, number.to_string());
         let record = record.with_partition(number as i32 % partitions);
-        // What becomes of it is told by close().
+        // `close()` reports delivery errors.
         producer.send(record).await?;
     }
     producer.close().await.context("write the numbers")
 }
 
-/// A member of `group` with short sessions.
+/// Creates a member of `group` with a short session timeout.
 ///
 /// # Errors
-/// When the cluster cannot be reached.
+/// Fails if the cluster is unreachable.
 pub async fn member(bootstrap: &str, group: GroupConfig) -> Result<Consumer> {
     let group = group.with_session_timeout(Duration::from_secs(6));
     let config = ConsumerConfig::group(group).with_wait_max(Duration::from_millis(100));
@@ -94,10 +95,10 @@ pub async fn member(bootstrap: &str, group: GroupConfig) -> Result<Consumer> {
 /// How often each number was read.
 pub type Seen = BTreeMap<u32, u32>;
 
-/// Reads with all members in turn until `done` says so.
+/// Polls the members in turn until `done` returns true.
 ///
 /// # Errors
-/// When a member fails, or nothing satisfies `done` within half a minute.
+/// Fails if a member fails or `done` is not satisfied within 30 seconds.
 pub async fn read_until(
     members: &mut [&mut Consumer],
     seen: &mut Seen,

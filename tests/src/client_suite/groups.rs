@@ -13,8 +13,8 @@ fn assigned(consumer: &Consumer) -> BTreeSet<TopicPartition> {
     consumer.assignment().into_iter().collect()
 }
 
-/// Two members read all of a topic between them, each record once; who comes later in the same
-/// group finds nothing left.
+/// Two members together read each record of a topic once. A later member of the same group reads
+/// none of them again.
 pub async fn a_group_reads_each_record_once(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "group", 4).await?;
     write(bootstrap, &topic, 4, 0..400).await?;
@@ -49,8 +49,8 @@ pub async fn a_group_reads_each_record_once(bootstrap: &str) -> Result<()> {
     Ok(())
 }
 
-/// A second member takes over half of the partitions while the first reads on, and gives them back
-/// when it leaves.
+/// A second member takes over half of the partitions while the first keeps reading. The partitions
+/// return to the first when the second leaves.
 pub async fn a_member_that_comes_takes_over_partitions(bootstrap: &str) -> Result<()> {
     come_and_go(bootstrap, |id| GroupConfig::new(id)).await
 }
@@ -110,8 +110,8 @@ pub async fn every_assignor_is_understood(bootstrap: &str) -> Result<()> {
     Ok(())
 }
 
-/// By hand: exactly what was handed out. Automatically: not what was handed out last and may still
-/// be worked on when the consumer is dropped.
+/// A manual commit covers exactly the delivered records. Auto-commit excludes the last delivered
+/// record, which may still be in processing when the consumer is dropped.
 pub async fn offsets_are_committed_up_to_what_was_dealt_with(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "commits", 1).await?;
     write(bootstrap, &topic, 1, 0..20).await?;
@@ -129,7 +129,7 @@ pub async fn offsets_are_committed_up_to_what_was_dealt_with(bootstrap: &str) ->
     }
     ensure!(
         committed(&mut consumer).await?.is_none(),
-        "committed unasked"
+        "offsets were committed with auto-commit disabled"
     );
     consumer.commit().await?;
     ensure!(committed(&mut consumer).await? == Some(7));
@@ -148,13 +148,13 @@ pub async fn offsets_are_committed_up_to_what_was_dealt_with(bootstrap: &str) ->
     let committer = consumer.committer()?;
     let place_of = std::slice::from_ref(&place);
     let mut offset = 0;
-    // A commit is skipped while the response to the last one is in flight, so it may take more than
-    // five records until the commits have caught up.
+    // A commit is skipped while the previous one is in flight, so commits may need more than five
+    // records to catch up.
     for in_hand in 0..20 {
         consumer.next_record().await?;
         let began = Instant::now();
-        // While one commit is on its way no other begins, and none begins but when a record is
-        // asked for.
+        // Only one commit is in flight at a time, and a commit starts only when the application
+        // polls.
         while offset < in_hand - 1 && began.elapsed() < Duration::from_secs(10) {
             let found = committer.committed(place_of).await?;
             offset = found.get(&place).map_or(0, |found| found.offset);
@@ -162,7 +162,7 @@ pub async fn offsets_are_committed_up_to_what_was_dealt_with(bootstrap: &str) ->
         }
         ensure!(
             offset <= in_hand,
-            "committed {offset} with record {in_hand} in hand"
+            "committed {offset} while processing record {in_hand}"
         );
         if in_hand >= 4 && offset >= in_hand - 1 {
             return Ok(());
@@ -173,7 +173,8 @@ pub async fn offsets_are_committed_up_to_what_was_dealt_with(bootstrap: &str) ->
     anyhow::bail!("committed only {offset} of 20 records")
 }
 
-/// It keeps its partitions, and its offsets, without the others noticing.
+/// A restarted static member keeps its partitions and offsets, and the other members see no
+/// rebalance.
 pub async fn a_static_member_comes_back_without_a_rebalance(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "static", 4).await?;
     write(bootstrap, &topic, 4, 0..40).await?;
@@ -203,7 +204,11 @@ pub async fn a_static_member_comes_back_without_a_rebalance(bootstrap: &str) -> 
     write(bootstrap, &topic, 4, 40..80).await?;
     read_until(&mut [&mut a, &mut b], &mut seen, |seen, _| seen.len() == 80).await?;
     ensure!((assigned(&a), assigned(&b)) == before, "partitions moved");
-    ensure!(heard.all().is_empty(), "a rebalance: {:?}", heard.all());
+    ensure!(
+        heard.all().is_empty(),
+        "unexpected rebalance: {:?}",
+        heard.all()
+    );
     ensure!(
         seen.values().all(|&times| times == 1),
         "read twice: {seen:?}"
@@ -211,7 +216,8 @@ pub async fn a_static_member_comes_back_without_a_rebalance(bootstrap: &str) -> 
     Ok(())
 }
 
-/// After the poll interval another member gets them, and the first joins anew when it asks again.
+/// After the maximum poll interval another member gets the partitions. The first member rejoins
+/// when it polls again.
 pub async fn a_member_that_asks_no_more_loses_its_partitions(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "idle", 2).await?;
     write(bootstrap, &topic, 2, 0..20).await?;
@@ -233,7 +239,7 @@ pub async fn a_member_that_asks_no_more_loses_its_partitions(bootstrap: &str) ->
         m[0].assignment().len() == 2
     })
     .await?;
-    // Told only now, because it did not ask.
+    // The hook has not been notified of the loss yet, because the member has not polled.
     ensure!(heard.all().len() == 1, "{:?}", heard.all());
     read_until(&mut [&mut busy, &mut idle], &mut seen, |_, m| {
         m.iter().all(|m| m.assignment().len() == 1)
@@ -248,7 +254,7 @@ pub async fn a_member_that_asks_no_more_loses_its_partitions(bootstrap: &str) ->
     Ok(())
 }
 
-/// What a hook heard.
+/// Records the calls to a rebalance hook.
 #[derive(Clone, Default)]
 struct Heard(Arc<Mutex<Vec<String>>>);
 
@@ -287,8 +293,8 @@ impl RebalanceHook for Heard {
     }
 }
 
-/// With cooperative members only what moves is revoked, with eager ones everything; in both cases
-/// the last offsets can still be committed.
+/// Cooperative assignors revoke only the partitions that move; eager assignors revoke all. In both
+/// cases the hook can still commit the final offsets.
 pub async fn hooks_hear_of_partitions(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "hooks", 2).await?;
     for (assignor, expected) in [
@@ -334,13 +340,13 @@ pub async fn hooks_hear_of_partitions(bootstrap: &str) -> Result<()> {
         let moved = a.committed(&all).await?;
         ensure!(
             !moved.is_empty(),
-            "what was committed in the hook is not there"
+            "the offsets committed in the hook are missing"
         );
     }
     Ok(())
 }
 
-/// The others go on, and it goes on where it stopped.
+/// The other partitions continue, and the paused partition resumes at its position.
 pub async fn a_paused_partition_waits(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "pause", 2).await?;
     write(bootstrap, &topic, 2, 0..100).await?;
@@ -367,7 +373,7 @@ pub async fn a_paused_partition_waits(bootstrap: &str) -> Result<()> {
     Ok(())
 }
 
-/// To an offset, to a time, to the ends.
+/// Seeks to an offset, a timestamp, the start and the end.
 pub async fn seeking_by_offset_and_time(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "seek", 1).await?;
     write(bootstrap, &topic, 1, 0..20).await?;
@@ -423,7 +429,7 @@ pub async fn a_new_topic_is_found(bootstrap: &str) -> Result<()> {
     Ok(())
 }
 
-/// KIP-848: as [`a_group_reads_each_record_once`].
+/// Deleting the committed offset of one partition keeps the others.
 pub async fn committed_offsets_are_deleted(bootstrap: &str) -> Result<()> {
     let name = topic(bootstrap, "forgotten", 2).await?;
     let admin = tidelog_client::Admin::new(super::ground::client(bootstrap)).await?;
@@ -468,7 +474,7 @@ pub async fn the_broker_assigns(bootstrap: &str) -> Result<()> {
     Ok(())
 }
 
-/// KIP-848: as [`a_member_that_comes_takes_over_partitions`].
+/// Like [`a_joining_member_takes_over_partitions`], with KIP-848.
 pub async fn the_broker_moves_partitions_to_who_comes(bootstrap: &str) -> Result<()> {
     come_and_go(bootstrap, |id| GroupConfig::new(id).assigned_by_broker()).await
 }

@@ -1,32 +1,44 @@
-//! What the Rust client promises, checked against any cluster that speaks the Kafka protocol: the
-//! same checks run against Tidelog and against Apache Kafka.
+//! Tests the Rust client's guarantees against any cluster that speaks the Kafka protocol. The same
+//! checks run against Tidelog and Apache Kafka.
 //!
-//! - [`admin`]: what an operator does beside topics.
+//! - [`admin`]: admin operations other than topic management.
 //! - [`core`]: producing and consuming without a group.
 //! - [`groups`]: consumer groups in both protocols.
 //! - [`transactions`]: transactions and reading committed records.
 //! - [`security`]: TLS and SASL.
 //! - [`shares`]: share groups.
 //! - [`examples`]: the client's examples.
-//! - [`released`]: the same as they were released; they go on working.
-//! - [`released_v6`]: those that the release of `metadata.version` 6 added.
-//! - [`ground`]: topics and records to check with.
+//! - [`released`]: the examples as released, which must keep working.
+//! - [`released_v6`]: the examples added in the release with `metadata.version` 6.
+//! - [`ground`]: fixtures for topics and records.
 
 pub mod admin;
 pub mod core;
 pub mod examples;
 pub mod ground;
 pub mod groups;
-#[allow(warnings, reason = "never edited, whatever is deprecated")]
+#[allow(
+    warnings,
+    reason = "released code is never edited, even if it uses deprecated items"
+)]
 #[path = "../../released/examples.rs"]
 pub mod released;
-#[allow(warnings, reason = "as above, and it is only compiled")]
+#[allow(
+    warnings,
+    reason = "released code is never edited, and this module is only compiled"
+)]
 #[path = "../../released/api.rs"]
 mod released_api;
-#[allow(warnings, reason = "never edited, whatever is deprecated")]
+#[allow(
+    warnings,
+    reason = "released code is never edited, even if it uses deprecated items"
+)]
 #[path = "../../released/v6/examples.rs"]
 pub mod released_v6;
-#[allow(warnings, reason = "as above, and it is only compiled")]
+#[allow(
+    warnings,
+    reason = "released code is never edited, and this module is only compiled"
+)]
 #[path = "../../released/v6/api.rs"]
 mod released_v6_api;
 pub mod security;
@@ -38,29 +50,29 @@ use std::future::Future;
 use std::pin::Pin;
 use std::time::Duration;
 
-/// No check takes as long on a busy machine.
+/// The timeout of one check, generous enough for a busy machine.
 const LIMIT: Duration = Duration::from_secs(60);
 
 type Running = Pin<Box<dyn Future<Output = Result<()>> + Send>>;
 
-/// One promise.
+/// A test of one guarantee.
 pub struct Check {
     pub name: &'static str,
-    /// What of the broker it needs: `core`, `groups`, `nextgen`, `transactions`,
-    /// `security`, `shares`.
+    /// The broker feature that the check needs: `core`, `groups`, `nextgen`, `transactions`,
+    /// `security` or `shares`.
     pub needs: &'static str,
     run: fn(String) -> Running,
 }
 
 impl Check {
-    /// Checks it against the cluster at `bootstrap`.
+    /// Runs the check against the cluster at `bootstrap`.
     ///
     /// # Errors
-    /// When it does not hold, or takes too long.
+    /// Fails if the check fails or times out.
     pub async fn run(&self, bootstrap: &str) -> Result<()> {
         let run = (self.run)(bootstrap.to_owned());
         let ended = tokio::time::timeout(LIMIT, run).await;
-        ended.with_context(|| format!("took more than {LIMIT:?}"))?
+        ended.with_context(|| format!("timed out after {LIMIT:?}"))?
     }
 }
 
@@ -169,8 +181,8 @@ checks! {
     }
 }
 
-/// Runs the checks of these needs, four at a time, and prints a line for each. Returns how many
-/// failed.
+/// Runs the checks for the features in `needs`, four at a time, and prints a line for each. Returns
+/// the number of failures.
 pub async fn run(bootstrap: &str, needs: &[&str], only: &[String]) -> usize {
     use futures_util::{StreamExt, stream};
     let wanted = all().into_iter().filter(|check| {

@@ -1,5 +1,6 @@
-//! Encryption and authentication: TLS with SASL at the port after the one given, TLS with client
-//! certificates at the one after that; certificates in the folder `TIDELOG_TEST_CERTIFICATES`.
+//! Encryption and authentication. The bootstrap port plus one serves TLS with SASL, and plus two
+//! serves TLS with client certificates. The certificates are in the directory
+//! `TIDELOG_TEST_CERTIFICATES`.
 
 use super::ground::{client, fresh};
 use anyhow::{Context, Result, ensure};
@@ -19,7 +20,7 @@ fn folder() -> Result<PathBuf> {
         .into())
 }
 
-/// The client of the listener `after` ports further on.
+/// The client configuration for the listener at the bootstrap port plus `port_offset`.
 fn listener(bootstrap: &str, after: u16) -> Result<ClientConfig> {
     let (host, port) = bootstrap.rsplit_once(':').context("no port")?;
     let port: u16 = port.parse()?;
@@ -60,7 +61,7 @@ async fn write_and_read(config: ClientConfig) -> Result<()> {
     Ok(())
 }
 
-/// A token that only a broker without a key takes.
+/// An unsigned token, accepted only by a broker that has no verification key.
 fn unsigned_token(user: &str) -> String {
     let now = SystemTime::now()
         .duration_since(UNIX_EPOCH)
@@ -89,7 +90,7 @@ pub async fn every_sasl_mechanism_is_taken(bootstrap: &str) -> Result<()> {
     Ok(())
 }
 
-/// At once, and not as something that may pass.
+/// The error is immediate and not retriable.
 pub async fn a_wrong_password_is_told_at_once(bootstrap: &str) -> Result<()> {
     let began = std::time::Instant::now();
     for sasl in [
@@ -101,7 +102,10 @@ pub async fn a_wrong_password_is_told_at_once(bootstrap: &str) -> Result<()> {
         let config = listener(bootstrap, 1)?
             .with_tls(trusting()?)
             .with_sasl(sasl.clone());
-        let error = Admin::new(config).await.err().context("it was let in")?;
+        let error = Admin::new(config)
+            .await
+            .err()
+            .context("authentication succeeded with invalid credentials")?;
         ensure!(
             matches!(error, Error::Authentication { .. }),
             "{sasl:?}: {error}"
@@ -115,8 +119,8 @@ pub async fn a_wrong_password_is_told_at_once(bootstrap: &str) -> Result<()> {
     Ok(())
 }
 
-/// With a certificate that the broker asks for; and a broker that nobody vouches for is not
-/// trusted.
+/// The client presents a certificate when the broker requires one, and rejects a broker whose
+/// certificate has an unknown CA.
 pub async fn certificates_are_shown_and_checked(bootstrap: &str) -> Result<()> {
     let folder = folder()?;
     let read = |name: &str| std::fs::read(folder.join(name));
@@ -128,7 +132,7 @@ pub async fn certificates_are_shown_and_checked(bootstrap: &str) -> Result<()> {
     Admin::new(listener(bootstrap, 2)?.with_tls(pinning)).await?;
     let distrusting = TlsConfig::trusting(&read("unrelated-ca.pem")?)?;
     let error = Admin::new(listener(bootstrap, 1)?.with_tls(distrusting)).await;
-    let error = error.err().context("it was trusted")?;
+    let error = error.err().context("the client trusted an unknown CA")?;
     ensure!(matches!(error, Error::Authentication { .. }), "{error}");
     Ok(())
 }

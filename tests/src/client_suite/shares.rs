@@ -10,7 +10,8 @@ use tidelog_client::{
 };
 use tokio::sync::Notify;
 
-/// A member of a group of the topic's name, which begins with the first record.
+/// Creates a member of a share group that is named after the topic and starts at the earliest
+/// offset.
 async fn member(bootstrap: &str, topic: &str) -> Result<ShareConsumer> {
     let admin = Admin::new(client(bootstrap)).await?;
     let all = ConfigChange::Set("share.auto.offset.reset".into(), "earliest".into());
@@ -24,7 +25,7 @@ fn number(job: &Job) -> String {
 }
 
 /// # Errors
-/// When a word is not taken, or does not have the effect that it should.
+/// Fails if an acknowledgement is rejected or does not have the expected effect.
 pub async fn each_word_on_a_job_has_its_effect(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "jobs", 1).await?;
     write(bootstrap, &topic, 1, 0..6).await?;
@@ -60,13 +61,16 @@ pub async fn each_word_on_a_job_has_its_effect(bootstrap: &str) -> Result<()> {
         }
     }
     let more = tokio::time::timeout(Duration::from_secs(1), consumer.next()).await;
-    ensure!(more.is_err(), "a job that is done came again: {more:?}");
+    ensure!(
+        more.is_err(),
+        "an acknowledged job was redelivered: {more:?}"
+    );
     consumer.close().await;
     Ok(())
 }
 
 /// # Errors
-/// When a job is missing, or one that is done comes again.
+/// Fails if a job is missing or an acknowledged job is redelivered.
 pub async fn workers_share_the_jobs(bootstrap: &str) -> Result<()> {
     const JOBS: u32 = 2_000;
     let topic = topic(bootstrap, "work", 3).await?;
@@ -81,7 +85,7 @@ pub async fn workers_share_the_jobs(bootstrap: &str) -> Result<()> {
             let (done, told) = (done.clone(), told.clone());
             async move {
                 if job.offset % 50 == 7 && job.deliveries() == 1 {
-                    return Err("not at first");
+                    return Err("the first delivery fails");
                 }
                 let mut done = done.lock().unwrap_or_else(PoisonError::into_inner);
                 done.insert(number(&job), who);

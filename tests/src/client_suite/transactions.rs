@@ -1,4 +1,4 @@
-//! Transactions, seen by consumers that read committed records.
+//! Transactions, as seen by `read_committed` consumers.
 
 use super::ground::{client, fresh, topic, write};
 use anyhow::{Context, Result, ensure};
@@ -17,7 +17,8 @@ fn numbered(topic: &str, number: u32) -> Record {
     Record::new(topic, number.to_string()).with_partition(number as i32 % 2)
 }
 
-/// What is committed in the two partitions of `topic`, once it has ended with `last`, in any order.
+/// Reads both partitions of `topic` to the end, until at least `expected` committed records have
+/// arrived. Returns their values sorted.
 async fn committed(bootstrap: &str, topic: &str, expected: usize) -> Result<Vec<u32>> {
     let config = ConsumerConfig::default()
         .with_isolation(Isolation::ReadCommitted)
@@ -41,13 +42,16 @@ async fn committed(bootstrap: &str, topic: &str, expected: usize) -> Result<Vec<
     let in_time = tokio::time::timeout(Duration::from_secs(15), reading).await;
     match in_time {
         Ok(done) => done?,
-        Err(_) => anyhow::bail!("only {read:?} came, {expected} are expected; ended: {ended:?}"),
+        Err(_) => {
+            anyhow::bail!("received only {read:?}, expected {expected} records; at end: {ended:?}")
+        }
     }
     read.sort_unstable();
     Ok(read)
 }
 
-/// Committed ones whole and in order of their offsets, aborted and dropped ones not at all.
+/// Committed transactions are fully visible, in offset order. Aborted and dropped transactions are
+/// invisible.
 pub async fn a_transaction_is_seen_whole_or_not_at_all(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "transaction", 2).await?;
     let producer = producer(bootstrap, &topic).await?;
@@ -63,7 +67,7 @@ pub async fn a_transaction_is_seen_whole_or_not_at_all(bootstrap: &str) -> Resul
             transaction.send(numbered(&topic, number)).await?;
         }
         if first >= 30 {
-            // Written for certain, so that there is something to abort.
+            // Flush, so that there are written records to abort.
             producer.flush().await?;
         }
         match ending {
@@ -78,7 +82,7 @@ pub async fn a_transaction_is_seen_whole_or_not_at_all(bootstrap: &str) -> Resul
     Ok(())
 }
 
-/// Neither an empty transaction nor one after it is in anybody's way.
+/// Empty transactions succeed and do not block later ones.
 pub async fn an_empty_transaction_is_no_trouble(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "empty", 2).await?;
     let producer = producer(bootstrap, &topic).await?;
@@ -94,8 +98,8 @@ pub async fn an_empty_transaction_is_no_trouble(bootstrap: &str) -> Result<()> {
     Ok(())
 }
 
-/// A second producer of the same id takes over: the first one's open transaction is aborted, and it
-/// can do nothing more.
+/// A second producer with the same transactional ID takes over. The first producer's open
+/// transaction is aborted, and its further operations fail.
 pub async fn a_newer_producer_fences_the_older(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "fence", 2).await?;
     let old = producer(bootstrap, &topic).await?;
@@ -112,16 +116,20 @@ pub async fn a_newer_producer_fences_the_older(bootstrap: &str) -> Result<()> {
         .commit()
         .await
         .err()
-        .context("the older one committed")?;
+        .context("the fenced producer committed")?;
     ensure!(matches!(error, Error::Fenced { .. }), "{error}");
-    let error = old.begin().await.err().context("the older one went on")?;
+    let error = old
+        .begin()
+        .await
+        .err()
+        .context("the fenced producer began a transaction")?;
     ensure!(matches!(error, Error::Fenced { .. }), "{error}");
     ensure!(committed(bootstrap, &topic, 2).await? == [2, 3]);
     Ok(())
 }
 
-/// Reads, writes and commits offsets in transactions; every other one is aborted at first. Each
-/// number arrives once.
+/// Reads, writes and commits offsets in transactions, of which every second one is aborted and
+/// retried. Each number arrives once.
 pub async fn reading_and_writing_is_exactly_once(bootstrap: &str) -> Result<()> {
     let input = topic(bootstrap, "eos-in", 2).await?;
     let output = topic(bootstrap, "eos-out", 2).await?;
@@ -163,8 +171,7 @@ pub async fn reading_and_writing_is_exactly_once(bootstrap: &str) -> Result<()> 
     Ok(())
 }
 
-/// A producer that reads uncommitted records sees them at once; one that reads committed ones
-/// waits.
+/// A `read_uncommitted` consumer sees the records immediately; a `read_committed` consumer waits.
 pub async fn an_open_transaction_hides_what_follows(bootstrap: &str) -> Result<()> {
     let topic = topic(bootstrap, "open", 2).await?;
     let producer = producer(bootstrap, &topic).await?;
@@ -176,7 +183,7 @@ pub async fn an_open_transaction_hides_what_follows(bootstrap: &str) -> Result<(
     write(bootstrap, &topic, 2, 10..20).await?;
     ensure!(
         committed(bootstrap, &topic, 0).await?.is_empty(),
-        "an open transaction is seen"
+        "records of an open transaction are visible"
     );
     let mut dirty = Consumer::new(client(bootstrap), ConsumerConfig::default()).await?;
     let places = [0, 1].map(|p| (topic.as_str(), p, StartPosition::Earliest));
