@@ -1,4 +1,4 @@
-//! The clients that ask what is wanted of them, and what each has sent last.
+//! The clients that have requested a telemetry subscription, and the latest metrics of each.
 
 use super::pace::Pace;
 use super::series::Series;
@@ -13,11 +13,10 @@ use tidelog_storage::compression::Compression;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-/// As many as Kafka's brokers know. For a further one the one goes that has been silent for
-/// longest.
+/// The same limit as in Kafka. Beyond it, the client that has been inactive longest is evicted.
 const CLIENTS_MAX: usize = 16_384;
-/// What a client has sent stays for three of its intervals, and so long that it is scraped once at
-/// least.
+/// A client's metrics are retained for three push intervals, and at least long enough to be scraped
+/// once.
 const KEPT_MIN: Duration = Duration::from_secs(60);
 const KEPT_INTERVALS: u32 = 3;
 
@@ -30,15 +29,15 @@ pub struct Clients {
 struct Client {
     wanted: Wanted,
     pace: Pace,
-    /// When it was last heard of.
+    /// The time of the client's last request.
     seen: Instant,
     series: Arc<Series>,
-    /// When it sent them.
+    /// When `series` was pushed.
     sent: Instant,
 }
 
 impl Clients {
-    /// Takes over the subscriptions.
+    /// Refreshes the subscriptions from the metadata.
     pub fn update(&mut self, image: &MetadataImage) {
         self.subscriptions.update(image);
     }
@@ -66,10 +65,10 @@ impl Clients {
         client
     }
 
-    /// What is wanted of a client that asks.
+    /// Returns the subscription for a client.
     ///
     /// # Errors
-    /// When it asks too early.
+    /// Fails if the client requests it too early.
     pub fn ask(
         &mut self,
         id: Uuid,
@@ -81,10 +80,10 @@ impl Clients {
         Ok(client.wanted.clone())
     }
 
-    /// Whether what a client sends is to be read, by Kafka's rules in Kafka's order.
+    /// Validates a push, with Kafka's checks in Kafka's order.
     ///
     /// # Errors
-    /// Why not.
+    /// The error code of the first check that fails.
     pub fn admit(
         &mut self,
         push: &PushTelemetryRequest,
@@ -92,7 +91,7 @@ impl Clients {
         bytes_max: usize,
         now: Instant,
     ) -> Result<(), ResponseError> {
-        // Kafka gives neither to a client.
+        // Kafka reserves these two ids and never assigns them to a client.
         if push.client_instance_id.as_u128() <= 1 {
             return Err(ResponseError::InvalidRequest);
         }
@@ -114,7 +113,7 @@ impl Clients {
             .push(push.terminating, wanted.interval, now, check)
     }
 
-    /// What a client has sent last, and how many series all others have.
+    /// The series that a client pushed last, and the number of series of all other clients.
     pub fn before(&self, id: Uuid) -> (Arc<Series>, usize) {
         let series = self.known.get(&id).map(|client| client.series.clone());
         let series = series.unwrap_or_default();
@@ -122,14 +121,14 @@ impl Clients {
         (series, others)
     }
 
-    /// Takes over what a client has sent, in place of what it had sent before.
+    /// Replaces a client's series.
     pub fn keep(&mut self, id: Uuid, series: Series, now: Instant) {
         if let Some(client) = self.known.get_mut(&id) {
             (client.series, client.sent) = (Arc::new(series), now);
         }
     }
 
-    /// Lets go of those that have been silent for too long, and of what they sent.
+    /// Removes inactive clients and outdated series.
     pub fn expire(&mut self, now: Instant) {
         self.known.retain(|_, client| {
             let kept = KEPT_MIN.max(client.wanted.interval * KEPT_INTERVALS);

@@ -1,5 +1,5 @@
-//! What clients send: OpenTelemetry's `MetricsData`
-//! (`opentelemetry/proto/metrics/v1/metrics.proto`), with the fields that are looked at.
+//! The payload that clients push: OpenTelemetry's `MetricsData`
+//! (`opentelemetry/proto/metrics/v1/metrics.proto`), reduced to the fields that the broker uses.
 
 use prost::{Message, Oneof};
 
@@ -29,8 +29,8 @@ pub struct ScopeMetrics {
     pub metrics: Vec<Metric>,
 }
 
-/// One of `gauge` and `sum` is set. Histograms, which neither Java's client nor librdkafka sends,
-/// are neither.
+/// One of `gauge` and `sum` is set, except for histograms, which neither the Java client nor
+/// librdkafka sends.
 #[derive(Clone, PartialEq, Message)]
 pub struct Metric {
     #[prost(string, tag = "1")]
@@ -57,14 +57,14 @@ pub struct Sum {
     pub is_monotonic: bool,
 }
 
-/// What a sum is of.
+/// The period that a sum covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
 pub enum Temporality {
     Unspecified = 0,
-    /// What has come since the last time.
+    /// Since the previous push.
     Delta = 1,
-    /// All since the client began.
+    /// Since the client started.
     Cumulative = 2,
 }
 

@@ -1,28 +1,28 @@
-//! When a client may ask what is wanted of it, and when it may send.
+//! Rate limits on a client's subscription requests and pushes.
 //!
-//! The rules are Kafka's (`ClientMetricsInstance`): one request an interval. A client that has been
-//! told what is wanted may send early once, as clients spread their first push over half to one and
-//! a half intervals; one that is stopping may always send, and nothing after that.
+//! As in Kafka (`ClientMetricsInstance`), a client may send one request per interval. After
+//! receiving its subscription it may push early once, because clients jitter their first push
+//! between 0.5 and 1.5 intervals. A terminating client may always push, but not again after that.
 
 use kafka_protocol::error::ResponseError;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// One client's requests so far.
+/// The rate limit state of one client.
 #[derive(Debug, Default)]
 pub struct Pace {
-    /// When one was last accepted.
+    /// When the last request was accepted.
     last: Option<Instant>,
-    /// It was told what is wanted, and has sent nothing since.
+    /// The client has received its subscription and has not pushed since.
     may_push: bool,
-    /// It was refused in a way that makes it ask at once.
+    /// The last push failed with an error that makes the client request its subscription at once.
     may_ask: bool,
-    /// It has sent its last.
+    /// The client has sent its terminating push.
     ended: bool,
 }
 
 impl Pace {
-    /// Begins anew, as what is wanted has changed. Who has ended stays so.
+    /// Resets the limit after a subscription change. A terminated client stays terminated.
     pub fn restart(&mut self) {
         let ended = self.ended;
         *self = Pace {
@@ -40,10 +40,10 @@ impl Pace {
         last.is_some_and(|last| now.duration_since(last) < interval)
     }
 
-    /// A client asks what is wanted.
+    /// Admits a subscription request.
     ///
     /// # Errors
-    /// When it asks too early.
+    /// Fails if the request is too early.
     pub fn ask(&mut self, interval: Duration, now: Instant) -> Result<(), ResponseError> {
         if self.is_early(interval, now) && !self.may_ask {
             return Err(ResponseError::ThrottlingQuotaExceeded);
@@ -52,10 +52,11 @@ impl Pace {
         Ok(())
     }
 
-    /// A client sends something; with `ends` its last. `check` has what else may be wrong with it.
+    /// Admits a push, which is the client's last if `terminating` is set. `check` performs the
+    /// remaining validation.
     ///
     /// # Errors
-    /// When it comes too early, after the last, or does not pass `check`.
+    /// Fails if the push is too early, follows a terminating push, or does not pass `check`.
     pub fn push(
         &mut self,
         ends: bool,
@@ -87,7 +88,8 @@ mod tests {
 
     const INTERVAL: Duration = Duration::from_millis(100);
 
-    /// What a client may do: wait, ask, push, push its last, push for a subscription that is gone.
+    /// A client action: wait, request the subscription, or push. A push may be terminating or name
+    /// an outdated subscription.
     #[derive(Debug, Clone, Copy)]
     enum Step {
         Wait(u64),
@@ -104,7 +106,7 @@ mod tests {
         ]
     }
 
-    /// The rules once more, over the whole history instead of a few flags.
+    /// A reference implementation that uses the whole history instead of flags.
     fn expected(
         step: Step,
         is_early: bool,
@@ -162,7 +164,7 @@ mod tests {
                 };
                 let is_early = accepted.last().is_some_and(|(at, _)| now - *at < INTERVAL);
                 prop_assert_eq!(told, expected(step, is_early, &accepted), "{:?}", step);
-                // What is not wanted any more counts as a request all the same.
+                // A push for an outdated subscription still counts as a request.
                 if matches!(told, Ok(()) | Err(ResponseError::UnknownSubscriptionId)) {
                     accepted.push((now, step));
                 }

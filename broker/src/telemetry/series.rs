@@ -1,4 +1,4 @@
-//! What clients have sent, as `/metrics` shows it.
+//! Converts client metrics into the series exposed on `/metrics`.
 
 use super::otlp::{KeyValue, Metric, MetricsData, Temporality};
 use crate::metrics::label::escaped;
@@ -6,28 +6,28 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-/// Names of metrics that all of Kafka's clients have begin so. Others get a beginning that tells
-/// them from the broker's own metrics.
+/// The prefix of Kafka's standard client metrics. Other metrics get a prefix that separates them
+/// from the broker's own.
 const KAFKAS: &str = "org_apache_kafka_";
 const OTHERS: &str = "client_";
-/// Longest name and labels of a series.
+/// Maximum size of a series' name and labels.
 const SERIES_BYTES_MAX: usize = 2048;
 
-/// In the order in which they are written.
+/// In output order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {
     Counter,
     Gauge,
 }
 
-/// A metric of any number of series. Counters lack the `_total` here that their series end with.
+/// A metric family. A counter's name omits the `_total` suffix of its series.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Family {
     name: String,
     kind: Kind,
 }
 
-/// Letters, digits and underscores only.
+/// Replaces everything except letters and digits with underscores.
 fn word(text: &str) -> String {
     let word = |c: char| if c.is_ascii_alphanumeric() { c } else { '_' };
     text.chars().map(word).collect()
@@ -46,7 +46,7 @@ impl Family {
     }
 }
 
-/// Labels as they are written, each name once.
+/// Rendered labels with unique names.
 #[derive(Debug, Clone, Default)]
 pub struct Labels {
     text: String,
@@ -54,10 +54,10 @@ pub struct Labels {
 }
 
 impl Labels {
-    /// Adds a label, unless there is one of its name. What is too long already is not made longer.
+    /// Adds a label, unless its name is taken or the labels are already too long.
     pub fn add(&mut self, name: &str, value: &str) {
         let mut name = word(name);
-        // Names that begin with two underscores are Prometheus' own.
+        // Prometheus reserves names that start with two underscores.
         if !name.starts_with(|c: char| c.is_ascii_alphabetic()) {
             name.insert_str(0, "attribute_");
         }
@@ -71,7 +71,7 @@ impl Labels {
         self.names.push(name);
     }
 
-    /// Does `work` with these attributes added, which are gone afterwards.
+    /// Runs `work` with these attributes added temporarily.
     fn with<T>(&mut self, attributes: &[KeyValue], work: impl FnOnce(&mut Labels) -> T) -> T {
         let (bytes, names) = (self.text.len(), self.names.len());
         for attribute in attributes {
@@ -86,7 +86,7 @@ impl Labels {
     }
 }
 
-/// What one client has sent last.
+/// The series of one client's latest push.
 #[derive(Debug, Default)]
 pub struct Series {
     /// Values by labels.
@@ -94,15 +94,16 @@ pub struct Series {
     pub count: usize,
 }
 
-/// Series that are made of what a client has sent.
+/// The result of converting a push.
 pub struct Read {
     pub series: Series,
-    /// Series that are too many or too long.
+    /// The number of series dropped because of the count or size limit.
     pub left_out: u64,
 }
 
 impl Series {
-    /// Reads what a client with these labels has sent after `before`; at most `count_max` series.
+    /// Converts a push into at most `max_count` series. `client` has the client's labels, and
+    /// `before` its previous series.
     pub fn read(sent: &MetricsData, mut client: Labels, before: &Series, count_max: usize) -> Read {
         let mut read = Read {
             series: Series::default(),
@@ -137,11 +138,12 @@ impl Read {
             return;
         };
         let family = Family::of(&metric.name, kind);
-        // Clients are asked for sums since they began; some may only know what is new.
+        // The broker requests cumulative sums, but some clients may only support deltas.
         let before = before.families.get(&family).filter(|_| is_delta);
         for point in points {
             let value = point.as_double.or(point.as_int.map(|n| n as f64));
-            // Java's client has NaN where there is nothing to tell, as an average of no requests.
+            // The Java client sends NaN for undefined values, such as an average over zero
+            // requests.
             let is_value = |v: &f64| !v.is_nan() && (kind == Kind::Gauge || *v >= 0.0);
             let Some(value) = value.filter(is_value) else {
                 continue;
@@ -169,7 +171,7 @@ impl Read {
     }
 }
 
-/// Writes the series of all clients in OpenMetrics' text form.
+/// Appends the series of all clients in the OpenMetrics text format.
 pub fn render(clients: &[Arc<Series>], text: &mut String) {
     let mut families: BTreeMap<&Family, Vec<&BTreeMap<String, f64>>> = BTreeMap::new();
     for (family, values) in clients.iter().flat_map(|c| &c.families) {
@@ -182,7 +184,7 @@ pub fn render(clients: &[Arc<Series>], text: &mut String) {
             Kind::Gauge => ("gauge", ""),
         };
         if family.kind == Kind::Gauge {
-            // A name may have one type only.
+            // A metric name can have only one type.
             let counter = Family {
                 name: name.strip_suffix("_total").unwrap_or(name).to_owned(),
                 kind: Kind::Counter,

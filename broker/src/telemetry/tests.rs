@@ -2,7 +2,7 @@ use super::series::tests::OF_JAVA;
 use super::*;
 use crate::metadata::client_metrics::tests::set;
 
-/// Error of a push with these bytes, by a client that may send, and what is shown then.
+/// Pushes `bytes` from a subscribed client. Returns the result and the rendered metrics.
 async fn push(codec: Compression, bytes: &[u8]) -> (Result<(), ResponseError>, String) {
     let mut image = MetadataImage::default();
     set(&mut image, "metrics/all", Some("*"));
@@ -16,7 +16,7 @@ async fn push(codec: Compression, bytes: &[u8]) -> (Result<(), ResponseError>, S
     };
     let id = Uuid::from_u128(77);
     let wanted = telemetry.ask(id, &origin).expect("the first");
-    let packed = codec.compress(bytes, Vec::new()).expect("packed");
+    let packed = codec.compress(bytes, Vec::new()).expect("compressed");
     let request = PushTelemetryRequest::default()
         .with_client_instance_id(id)
         .with_subscription_id(wanted.subscription_id)
@@ -39,7 +39,7 @@ async fn what_is_sent_is_read_in_every_codec_and_within_bounds() {
         let (told, shown) = push(codec, b"no metrics").await;
         assert_eq!(told, Err(ResponseError::InvalidRecord), "{codec}");
         assert_eq!(shown, "");
-        // Far smaller on its way, but for the first.
+        // With any codec, only the decompressed size exceeds the limit.
         let (told, _) = push(codec, &vec![0; (1 << 20) + 1]).await;
         assert_eq!(told, Err(ResponseError::TelemetryTooLarge), "{codec}");
     }

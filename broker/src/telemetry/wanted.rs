@@ -1,4 +1,4 @@
-//! What is wanted of each client, by the subscriptions that are for it.
+//! Merges the client metrics subscriptions that match a client.
 
 use super::instance;
 use crate::config::client_metrics::Subscription;
@@ -11,10 +11,10 @@ use uuid::Uuid;
 
 /// Every metric.
 const ALL: &str = "*";
-/// Of clients that no subscription is for: how often they ask whether one is.
+/// How often a client that matches no subscription asks again.
 const INTERVAL_MS: i32 = 300_000;
 
-/// What a broker knows of who sends a request.
+/// The attributes of the client that sent a request.
 #[derive(Debug, Clone)]
 pub struct Origin {
     pub client_id: String,
@@ -37,29 +37,30 @@ impl Origin {
     }
 }
 
-/// What one client is to send.
+/// The merged subscription of one client.
 #[derive(Debug, Clone)]
 pub struct Wanted {
-    /// Of the subscriptions that this was made of.
+    /// The version of the subscriptions that this was derived from.
     pub version: u64,
-    /// Changes with what is wanted.
+    /// Changes whenever the metrics or the interval change.
     pub subscription_id: i32,
-    /// How the names of the metrics begin; none: nothing is wanted. `*` stands alone.
+    /// The prefixes of the requested metrics. Empty means none. `*` means all and is then the only
+    /// entry.
     pub metrics: BTreeSet<String>,
     pub interval: Duration,
 }
 
-/// All subscriptions, as the metadata had them when they were last looked at.
+/// All subscriptions, parsed from the metadata at the last update.
 #[derive(Default)]
 pub struct Subscriptions {
     kept: Option<Settings>,
     all: Vec<Subscription>,
-    /// Goes up with every change.
+    /// Incremented on every change.
     pub version: u64,
 }
 
 impl Subscriptions {
-    /// Looks whether they have changed.
+    /// Reloads the subscriptions if they have changed.
     pub fn update(&mut self, image: &MetadataImage) {
         let kept = image.kept_client_metrics();
         if kept == self.kept.as_ref() {
@@ -70,10 +71,14 @@ impl Subscriptions {
         let all = image.client_metrics().into_iter();
         self.all = all
             .filter_map(|(name, settings)| {
-                // Another build may know more.
+                // Another broker version may have accepted settings that this one cannot parse.
                 Subscription::parse(&settings)
                     .inspect_err(|refused| {
-                        tracing::warn!(name, "client metrics are left out: {}", refused.message);
+                        tracing::warn!(
+                            name,
+                            "ignoring invalid client metrics subscription: {}",
+                            refused.message
+                        );
                     })
                     .ok()
             })
@@ -99,7 +104,7 @@ impl Subscriptions {
     }
 }
 
-/// The same on every broker, so that a client may go on with another one. FNV-1a.
+/// An FNV-1a hash. It is the same on every broker, so that a client can switch brokers.
 fn subscription_id(id: Uuid, metrics: &BTreeSet<String>, interval_ms: i32) -> i32 {
     let names = metrics.iter().flat_map(|name| name.bytes().chain([b',']));
     let bytes = names.chain(interval_ms.to_be_bytes()).chain(*id.as_bytes());

@@ -1,4 +1,4 @@
-//! Sends spans to a collector, by OTLP over HTTP with protobuf.
+//! Exports spans to a collector, using OTLP over HTTP with protobuf.
 
 use super::Traces;
 use super::otlp::{Export, Exported, ResourceSpans, Scope, ScopeSpans, Span, text};
@@ -15,39 +15,39 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use uuid::Uuid;
 
-/// Spans in one message at most.
+/// Maximum number of spans per export request.
 const BATCH_MAX: usize = 512;
-/// How long a span waits for others that go with it.
+/// How long a span waits for others to fill its batch.
 const GATHERED_FOR: Duration = Duration::from_millis(500);
-/// Before a message is sent again that the collector could not take, until it is given up.
+/// The backoffs between retries. After the last retry, the batch is dropped.
 const PAUSES: [Duration; 3] = [
     Duration::from_secs(1),
     Duration::from_secs(5),
     Duration::from_secs(15),
 ];
-/// A longer `Retry-After` is taken for a mistake, and shortened to this.
+/// A longer `Retry-After` is treated as a mistake and capped at this.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
 const TIME_MAX: Duration = Duration::from_secs(10);
-/// For what is left when the broker stops.
+/// Timeout for the final export at shutdown.
 const LAST_TIME_MAX: Duration = Duration::from_secs(1);
 const ANSWER_BYTES_MAX: usize = 64 * 1024;
-/// What a collector says that may be asked again.
+/// HTTP statuses that are retryable.
 const PASSING: [u16; 4] = [429, 502, 503, 504];
 
 pub struct Collector {
     settings: CollectorSettings,
     fetcher: Fetcher,
     resource: Resource,
-    /// Whether it took what it was sent last; said when that changes.
+    /// Whether the last export succeeded. Changes are logged.
     takes: bool,
-    /// The collector has asked to get no request before this time.
+    /// The collector has asked for no requests before this time.
     throttled_until: Instant,
 }
 
-/// Why spans were not taken.
+/// Why an export failed.
 struct Refused {
     reason: String,
-    /// They may be sent again.
+    /// Whether the export may be retried.
     is_passing: bool,
     /// From the `Retry-After` header.
     retry_after: Option<Duration>,
@@ -74,7 +74,7 @@ impl Collector {
         }
     }
 
-    /// Sends what comes until `stop`, and then what is left.
+    /// Exports spans until `stop` is set, then flushes the rest.
     pub async fn run(
         mut self,
         mut spans: mpsc::Receiver<Span>,
@@ -132,14 +132,18 @@ impl Collector {
         export.encode_to_vec().into()
     }
 
-    /// Sends a message until it is taken, or given up (`None`): how many of its spans are not.
+    /// Sends a message, with retries. Returns the number of rejected spans, or `None` if the export
+    /// failed.
     async fn send(&mut self, message: Bytes) -> Option<usize> {
         let mut pauses = PAUSES.into_iter();
         loop {
             let refused = match self.post(message.clone()).await {
                 Ok(rejected) => {
                     if !std::mem::replace(&mut self.takes, true) {
-                        tracing::info!("the collector at {} takes traces again", self.settings.url);
+                        tracing::info!(
+                            "the trace collector at {} is accepting spans again",
+                            self.settings.url
+                        );
                     }
                     return Some(rejected);
                 }
@@ -147,7 +151,7 @@ impl Collector {
             };
             if std::mem::replace(&mut self.takes, false) {
                 let reason = refused.reason;
-                tracing::warn!("the collector takes no traces, and soon they are lost: {reason}");
+                tracing::warn!("cannot export traces; spans will be dropped: {reason}");
             }
             if !refused.is_passing {
                 return None;
@@ -175,7 +179,7 @@ impl Collector {
         rejected(url, answer)
     }
 
-    /// Counts spans that were sent, of which so many were `rejected`; `None`: all.
+    /// Updates the counters after exporting `count` spans. `rejected` is `None` if all were lost.
     fn count(&self, count: usize, rejected: Option<usize>, traces: &Traces) {
         let lost = rejected.map_or(count, |rejected| rejected.min(count));
         let sent = (count - lost) as u64;
@@ -184,13 +188,13 @@ impl Collector {
     }
 }
 
-/// Lengthens a pause by up to a half, so that brokers do not all retry at the same moment.
+/// Extends a delay by up to 50%, so that brokers do not all retry at the same moment.
 fn with_jitter(pause: Duration) -> Duration {
     let random = f64::from(Uuid::new_v4().as_fields().0) / f64::from(u32::MAX);
     pause.mul_f64(1.0 + random / 2.0)
 }
 
-/// How many spans a collector rejects that has taken the others.
+/// Parses the collector's response and returns the number of spans that it rejected.
 fn rejected(url: &str, answer: Answer) -> Result<usize, Refused> {
     let (status, retry_after) = (answer.status, answer.retry_after);
     let body = answer.document().map_err(|reason| Refused {
@@ -203,7 +207,7 @@ fn rejected(url: &str, answer: Answer) -> Result<usize, Refused> {
         return Ok(0);
     };
     let (count, reason) = (partly.rejected_spans, partly.error_message);
-    tracing::warn!("{url} rejects {count} spans: {reason}");
+    tracing::warn!("{url} rejected {count} spans: {reason}");
     Ok(usize::try_from(count).unwrap_or(usize::MAX))
 }
 

@@ -1,15 +1,15 @@
-//! Places in traces.
+//! Trace contexts.
 
 use ring::digest::{self, SHA256};
 use uuid::Uuid;
 
-/// The name of the header that has a record's place in a trace.
+/// The record header that carries the trace context.
 pub const TRACEPARENT: &str = "traceparent";
 
 pub type TraceId = [u8; 16];
 pub type SpanId = [u8; 8];
 
-/// A span of a trace, as W3C Trace Context names it.
+/// Identifies a span, as in W3C Trace Context.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Context {
     pub trace: TraceId,
@@ -18,13 +18,13 @@ pub struct Context {
 }
 
 impl Context {
-    /// Reads `VERSION-TRACE-SPAN-FLAGS`; `None` where it is not that.
+    /// Parses `VERSION-TRACE-SPAN-FLAGS`. Returns `None` if it is invalid.
     pub fn parse(header: &[u8]) -> Option<Context> {
         let mut parts = header.split(|byte| *byte == b'-');
         let [version]: [u8; 1] = hex(parts.next()?)?;
         let (trace, span) = (hex(parts.next()?)?, hex(parts.next()?)?);
         let [flags]: [u8; 1] = hex(parts.next()?)?;
-        // Later versions may go on behind it.
+        // Later versions may append fields.
         let is_whole = parts.next().is_none() || version > 0;
         let is_valid = version != 0xff && trace != TraceId::default() && span != SpanId::default();
         (is_whole && is_valid).then_some(Context {
@@ -34,7 +34,7 @@ impl Context {
         })
     }
 
-    /// The first span of a trace that nobody else knows.
+    /// The root span of a new, random trace.
     pub fn begin() -> Context {
         Context {
             trace: *Uuid::new_v4().as_bytes(),
@@ -43,8 +43,8 @@ impl Context {
         }
     }
 
-    /// The span that wrote a batch whose records name no trace. It follows from where the batch is,
-    /// so that every broker that reads it goes on in the same trace.
+    /// The root span for a batch whose records have no trace context. It is derived from the
+    /// batch's position, so that every broker that serves the batch continues the same trace.
     pub fn of_place(topic: Uuid, partition: i32, offset: i64) -> Context {
         let mut place = digest::Context::new(&SHA256);
         place.update(topic.as_bytes());
@@ -62,13 +62,13 @@ impl Context {
     }
 }
 
-/// An id that no other span has.
+/// A random span id.
 pub fn new_span_id() -> SpanId {
     let (_, random) = Uuid::new_v4().as_u64_pair();
     random.to_be_bytes()
 }
 
-/// Lower-case digits, exactly as many as there is room for.
+/// Decodes exactly `N` bytes from lower-case hex digits.
 fn hex<const N: usize>(text: &[u8]) -> Option<[u8; N]> {
     let digit = |byte: u8| match byte {
         b'0'..=b'9' => Some(byte - b'0'),

@@ -1,9 +1,9 @@
-//! Traces of records, for OpenTelemetry: what this broker did with them, and how long that took.
+//! OpenTelemetry traces of what this broker did with records, and how long it took.
 //!
-//! A [`request`] notes which batches it writes and reads. When it was answered, a task of its own
-//! looks for the traces that their records belong to, as the [`sampler`] says, and makes the
-//! [`spans`]; another one sends them to the [`collector`]. No client ever waits for either: what is
-//! too much for them is left out and counted.
+//! A [`request`] records the batches that it writes and reads. After the response is sent, a
+//! background task finds the traces of their records with the [`sampler`] and builds the [`spans`].
+//! Another task exports them to the [`collector`]. Clients never wait for either task: excess work
+//! is dropped and counted.
 
 mod collector;
 mod context;
@@ -26,26 +26,26 @@ use std::time::Instant;
 use tidelog_replication::BrokerId;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 
-/// Of batches that wait to be looked into, in KiB: one request may have 55 MiB of them.
+/// Limit on the batches awaiting inspection, in KiB. A single request may have 55 MiB of them.
 const WAITING_KIB_MAX: usize = 64 * 1024;
-/// Spans that wait to be sent, about a KiB each.
+/// Limit on the spans awaiting export, about 1 KiB each.
 const SPANS_MAX: usize = 4096;
-/// What is kept of a client's name for itself, which may be long.
+/// Client ids are truncated to this many characters.
 const CLIENT_ID_MAX: usize = 200;
 
-/// What this broker tells a collector.
+/// The broker's trace exporter.
 pub struct Traces {
     answered: mpsc::UnboundedSender<Answered>,
     waiting: Arc<Semaphore>,
     pub counts: Counts,
 }
 
-/// For metrics of the broker's own.
+/// Counts for the broker's own metrics.
 #[derive(Debug, Default)]
 pub struct Counts {
-    /// Spans that the collector took.
+    /// Spans that the collector accepted.
     pub sent: AtomicU64,
-    /// Spans that it did not get, and batches that nobody had time to look into.
+    /// Spans that did not reach the collector, and batches dropped before inspection.
     pub lost: AtomicU64,
 }
 
@@ -55,7 +55,7 @@ impl Counts {
     }
 }
 
-/// A request whose answer was sent.
+/// A request whose response has been sent.
 struct Answered {
     request: Arc<Request>,
     steps: Vec<request::Step>,
@@ -64,7 +64,7 @@ struct Answered {
 }
 
 impl Traces {
-    /// Starts to send traces, until `stop`.
+    /// Starts exporting traces until `stop` is set.
     pub fn start(
         settings: CollectorSettings,
         broker: BrokerId,
@@ -83,14 +83,14 @@ impl Traces {
         traces
     }
 
-    /// Begins to note what a request does that came at `began`.
+    /// Starts tracing a request that arrived at `began`.
     pub fn begin(&self, cluster: &Cluster, client_id: &str, began: Instant) -> Arc<Request> {
         let ratio = cluster.settings().broker.otel_traces_sampler_arg;
         let client_id: String = client_id.chars().take(CLIENT_ID_MAX).collect();
         Arc::new(Request::new(client_id, Sampler::new(ratio), began))
     }
 
-    /// Takes what was noted of a request whose answer was sent.
+    /// Queues a request for inspection after its response has been sent.
     pub fn end(&self, request: &Arc<Request>) {
         let steps = request.steps();
         if steps.is_empty() {
@@ -110,7 +110,7 @@ impl Traces {
     }
 }
 
-/// Makes spans of what was answered.
+/// Builds spans from completed requests.
 async fn look_into(
     mut answered: mpsc::UnboundedReceiver<Answered>,
     found: mpsc::Sender<Span>,

@@ -1,5 +1,6 @@
-//! What a collector takes: OpenTelemetry's `ExportTraceServiceRequest`
-//! (`opentelemetry/proto/collector/trace/v1/trace_service.proto`), with the fields that are set.
+//! The export payload: OpenTelemetry's `ExportTraceServiceRequest`
+//! (`opentelemetry/proto/collector/trace/v1/trace_service.proto`), reduced to the fields that the
+//! broker sets.
 
 use crate::telemetry::otlp::{AnyValue, KeyValue, Resource, Value};
 use prost::Message;
@@ -26,7 +27,7 @@ pub struct ScopeSpans {
     pub spans: Vec<Span>,
 }
 
-/// The library that made the spans.
+/// The library that created the spans.
 #[derive(Clone, PartialEq, Message)]
 pub struct Scope {
     #[prost(string, tag = "1")]
@@ -41,7 +42,7 @@ pub struct Span {
     pub trace_id: Vec<u8>,
     #[prost(bytes = "vec", tag = "2")]
     pub span_id: Vec<u8>,
-    /// Empty for the first span of a trace.
+    /// Empty for a root span.
     #[prost(bytes = "vec", tag = "4")]
     pub parent_span_id: Vec<u8>,
     #[prost(string, tag = "5")]
@@ -66,7 +67,7 @@ pub struct Span {
 pub enum Kind {
     Unspecified = 0,
     Internal = 1,
-    /// The answer to somebody else's request.
+    /// Handles a remote request.
     Server = 2,
 }
 
@@ -86,7 +87,7 @@ pub enum Code {
     Error = 2,
 }
 
-/// What a collector answers.
+/// The collector's response.
 #[derive(Clone, PartialEq, Message)]
 pub struct Exported {
     #[prost(message, optional, tag = "1")]
@@ -101,12 +102,12 @@ pub struct PartialSuccess {
     pub error_message: String,
 }
 
-/// An attribute that is text.
+/// A string attribute.
 pub fn text(key: &str, value: impl Into<String>) -> KeyValue {
     attribute(key, Value::String(value.into()))
 }
 
-/// An attribute that is a number.
+/// An integer attribute.
 pub fn number(key: &str, value: i64) -> KeyValue {
     attribute(key, Value::Int(value))
 }

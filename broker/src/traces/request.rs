@@ -1,4 +1,4 @@
-//! What is noted of a request while it is served.
+//! The trace data that is collected while a request is handled.
 
 use super::sampler::Sampler;
 use crate::metadata::Topic;
@@ -12,7 +12,7 @@ use tidelog_storage::batch::BatchHeader;
 use tidelog_storage::log::Slice;
 use uuid::Uuid;
 
-/// A client's request that writes or reads records.
+/// A client request that writes or reads records.
 #[derive(Debug)]
 pub struct Request {
     pub client_id: String,
@@ -27,7 +27,7 @@ pub struct Step {
     pub topic: String,
     pub topic_id: Uuid,
     pub partition: i32,
-    /// One or more, each with its header.
+    /// One or more complete batches.
     pub batches: Bytes,
     pub kind: StepKind,
 }
@@ -39,18 +39,18 @@ pub enum StepKind {
         decision: Decision,
     },
     Read {
-        /// Since then there was something to read.
+        /// When records became available.
         found: Instant,
-        /// The offsets that are for the client, `[first, last]`, where others are not.
+        /// If set, only the offsets in these inclusive ranges were delivered to the client.
         only: Option<Vec<(i64, i64)>>,
     },
 }
 
-/// What became of a batch, and when that was known; empty until then.
+/// The result of an append and the time it became known. Empty until then.
 #[derive(Debug, Clone, Default)]
 pub struct Decision(Arc<OnceLock<(Instant, Result<i64, Failure>)>>);
 
-/// Why a batch was not written: a word for machines, a sentence for people.
+/// Why a batch was not written: an error class and a human-readable reason.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
     pub class: &'static str,
@@ -67,8 +67,8 @@ impl Request {
         }
     }
 
-    /// Notes a batch that was proposed, if it may belong to a trace. What becomes of it is to be
-    /// told as soon as it is known.
+    /// Records a proposed batch if it may belong to a trace. The caller must report the result as
+    /// soon as it is known.
     pub fn writes(&self, topic: &Topic, partition: i32, batch: Bytes) -> Option<Decision> {
         let header = BatchHeader::parse(&batch).ok()?;
         if !self.sampler.may_find(&header, &batch) {
@@ -83,12 +83,14 @@ impl Request {
         Some(decision)
     }
 
-    /// Notes what is sent of a partition, after a while without anything to read.
+    /// Records the batches fetched from a partition. `waited` is the time spent waiting for
+    /// records.
     pub fn reads(&self, topic: &Topic, partition: i32, records: &[Slice], waited: Duration) {
         self.reads_only((topic, partition), records, None, waited);
     }
 
-    /// The same where only some offsets, `[first, last]`, are for the client.
+    /// Like [`record_read`](Self::record_read), but only the inclusive offset ranges in `only` were
+    /// delivered.
     pub fn reads_only(
         &self,
         (topic, partition): (&Topic, i32),
@@ -115,14 +117,14 @@ impl Request {
         });
     }
 
-    /// Takes what was noted.
+    /// Takes the recorded steps.
     pub fn steps(&self) -> Vec<Step> {
         std::mem::take(&mut self.steps.lock())
     }
 }
 
 impl StepKind {
-    /// Whether the record at `offset` was written, or was read by who got it.
+    /// Whether the step covers the record at `offset`.
     pub fn has(&self, offset: i64) -> bool {
         match self {
             StepKind::Read {
@@ -152,7 +154,7 @@ impl Decision {
     }
 }
 
-/// Few words, as they are counted and searched for.
+/// A low-cardinality error class, for aggregation and search.
 fn class(error: &ProduceError) -> &'static str {
     match error {
         ProduceError::Proposal(error) => match error {

@@ -1,27 +1,27 @@
-//! Which batches are looked into, and which traces their records belong to.
+//! Selects the batches to inspect, and finds the traces of their records.
 
 use super::context::{Context, TRACEPARENT};
 use memchr::memmem;
 use tidelog_storage::batch::{BatchHeader, RecordView, for_each_record};
 use tidelog_storage::compression::Compression;
 
-/// A batch may have records of thousands of traces.
+/// Limit per batch, because a batch may contain records of thousands of traces.
 const TRACES_MAX: usize = 32;
 
-/// Chooses a share of all batches, by their checksums: so whoever writes or reads one decides
-/// alike, and a trace is whole.
+/// Samples a fraction of all batches by checksum. Every broker that writes or reads a batch makes
+/// the same choice, so traces are complete.
 #[derive(Debug, Clone, Copy)]
 pub struct Sampler {
-    /// Of 2^32 checksums.
+    /// The threshold, out of 2^32 checksums.
     chosen_below: u64,
 }
 
 /// A trace that records of a batch belong to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Found {
-    /// As the first of these records names it; `None` for a trace that begins with the batch.
+    /// The context of the first such record, or `None` if the batch starts a new trace.
     pub context: Option<Context>,
-    /// Of that record, from the batch's first on.
+    /// That record's offset relative to the batch's base offset.
     pub offset_delta: i64,
 }
 
@@ -37,14 +37,14 @@ impl Sampler {
         u64::from(header.crc) < self.chosen_below
     }
 
-    /// Whether a batch may belong to a trace, as far as that can be told without unpacking it.
+    /// Whether a batch may belong to a trace, judged without decompressing it.
     pub fn may_find(self, header: &BatchHeader, batch: &[u8]) -> bool {
         let is_packed = header.compression() != Ok(Compression::None);
         self.chooses(header) || !is_packed && memmem::find(batch, TRACEPARENT.as_bytes()).is_some()
     }
 
-    /// The traces that a batch belongs to: those that its records name and that are sampled. Where
-    /// none names any, a chosen batch begins one. Only records whose offsets are `wanted` count.
+    /// The sampled traces that a batch's records refer to. If no record has a trace context, a
+    /// sampled batch starts a new trace. Considers only offsets for which `include` returns true.
     pub fn find(self, batch: &[u8], wanted: impl Fn(i64) -> bool) -> Vec<Found> {
         let mut found: Vec<Found> = Vec::new();
         let Ok(header) = BatchHeader::parse(batch) else {

@@ -1,7 +1,7 @@
-//! Spans of what a request did, for each trace that its records belong to.
+//! Builds the spans of a request, for each trace that its records belong to.
 //!
-//! Names and attributes are those of OpenTelemetry's conventions for messaging, as far as there are
-//! some for brokers.
+//! Names and attributes follow OpenTelemetry's messaging conventions, as far as those cover
+//! brokers.
 
 use super::context::{Context, SpanId, TraceId, new_span_id};
 use super::otlp::{Code, Kind, Span, Status, number, text};
@@ -12,7 +12,7 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use tidelog_storage::batch::BatchHeader;
 use tidelog_storage::compression::Compression;
 
-/// Says which time of day an instant was.
+/// Converts an `Instant` to wall-clock time.
 struct Clock {
     instant: Instant,
     unix_ns: u64,
@@ -27,7 +27,7 @@ impl Clock {
         }
     }
 
-    /// Of an instant that is over.
+    /// `instant` must be in the past.
     fn unix_ns(&self, instant: Instant) -> u64 {
         let ago = self.instant.saturating_duration_since(instant);
         self.unix_ns.saturating_sub(ago.as_nanos() as u64)
@@ -40,11 +40,11 @@ struct Part<'a> {
     clock: &'a Clock,
     step: &'a Step,
     header: BatchHeader,
-    /// Of the first record that belongs to the trace; unknown where the batch was not written.
+    /// The offset of the first record in the trace. `None` if the batch was not written.
     offset: Option<i64>,
 }
 
-/// The spans of a request whose answer was sent at `sent`.
+/// The spans of a request whose response was sent at `sent`.
 pub fn of(request: &Request, steps: &[Step], sent: Instant) -> Vec<Span> {
     let clock = Clock::now();
     let mut spans = Vec::new();
@@ -98,7 +98,8 @@ impl Part<'_> {
                 self.offset = base_offset.map(|offset| offset + found.offset_delta);
                 let (trace, produce, parent) = match found.context {
                     Some(parent) => (parent.trace, new_span_id(), Some(parent.span)),
-                    // What was not written is in no place, and nobody goes on with it.
+                    // A batch that was not written has no offset and no readers, so it gets a
+                    // random trace.
                     None => {
                         let first = base_offset.map_or_else(Context::begin, begun_by);
                         (first.trace, first.span, None)
@@ -173,10 +174,10 @@ impl Part<'_> {
     }
 }
 
-/// Of a batch whose producer did not want to wait any longer.
+/// The failure for a batch whose result was still unknown when the response was sent.
 fn undecided() -> Failure {
     Failure {
         class: "timeout",
-        reason: "not decided when the producer was answered".to_owned(),
+        reason: "the result was unknown when the produce response was sent".to_owned(),
     }
 }

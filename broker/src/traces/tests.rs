@@ -19,7 +19,7 @@ use uuid::Uuid;
 const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 const SPAN: &str = "00f067aa0ba902b7";
 
-/// A batch whose records have these for their `traceparent`.
+/// A batch whose records have these `traceparent` headers.
 fn batch(base_offset: i64, parents: &[Option<&str>]) -> Bytes {
     let mut batch = BatchBuilder::new(base_offset, 0, 1000, None);
     for parent in parents {
@@ -118,7 +118,7 @@ fn a_chosen_batch_without_a_trace_begins_one_that_readers_go_on_with() {
     let fetched = read(1.0, batch(5, &[None]));
     assert_eq!(fetched[0].trace_id, spans[0].trace_id);
     assert_eq!(fetched[0].parent_span_id, spans[0].span_id);
-    // The next batch is another trace.
+    // The next batch starts a different trace.
     assert_ne!(read(1.0, batch(6, &[None]))[0].trace_id, spans[0].trace_id);
 }
 
@@ -133,7 +133,7 @@ fn only_chosen_batches_are_unpacked() {
     let parent = parent("01");
     let plain = batch(0, &[Some(&*parent)]);
     for codec in [Compression::Gzip, Compression::Zstd] {
-        let packed = Bytes::from(recompressed(&plain, codec).expect("packed"));
+        let packed = Bytes::from(recompressed(&plain, codec).expect("compressed"));
         assert_eq!(read(0.0, packed.clone()), []);
         assert_eq!(hex(&read(1.0, packed)[0].trace_id), TRACE);
     }
@@ -187,12 +187,15 @@ fn what_was_not_written_says_why() {
     assert_eq!(spans.len(), 2);
 }
 
-/// A collector that gives one answer, and what it was sent.
+/// A mock collector that serves one request and returns it.
 async fn collect(listener: &TcpListener, status: &str, answer: Exported) -> (String, Export) {
     let (mut stream, _) = listener.accept().await.expect("a connection");
     let mut read = Vec::new();
     let (head, body) = loop {
-        assert!(stream.read_buf(&mut read).await.expect("read") > 0, "cut");
+        assert!(
+            stream.read_buf(&mut read).await.expect("read") > 0,
+            "truncated request"
+        );
         let end = read.windows(4).position(|bytes| bytes == b"\r\n\r\n");
         let Some(end) = end else { continue };
         let head = String::from_utf8_lossy(&read[..end]).into_owned();
@@ -206,11 +209,11 @@ async fn collect(listener: &TcpListener, status: &str, answer: Exported) -> (Str
     let length = answer.len();
     let start = format!("HTTP/1.1 {status}\r\ncontent-length: {length}\r\n\r\n");
     let answer = [start.as_bytes(), &answer].concat();
-    stream.write_all(&answer).await.expect("answered");
+    stream.write_all(&answer).await.expect("response sent");
     (head, Export::decode(&body[..]).expect("spans"))
 }
 
-/// Starts to send three spans to the returned listener, until the sender is dropped.
+/// Starts exporting three spans to the returned listener, until the sender is dropped.
 async fn three_spans() -> (TcpListener, Arc<Traces>, watch::Sender<bool>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("an address");
@@ -241,7 +244,8 @@ async fn a_retry_waits_as_long_as_the_collector_asks() {
     assert_eq!(first, second);
 }
 
-/// Sends three spans to such a collector: what it got, and how many were sent and lost.
+/// Exports three spans to a mock collector. Returns its request and the counts of sent and lost
+/// spans.
 async fn send(status: &str, answer: Exported) -> (String, Export, (u64, u64)) {
     let (listener, traces, stop) = three_spans().await;
     let (head, export) = collect(&listener, status, answer).await;

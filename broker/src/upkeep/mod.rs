@@ -1,6 +1,6 @@
-//! What a broker does by itself: keeps its replicas small ([`retention`], [`cleaner`],
-//! [`producer_expiry`]) and where they should be ([`balance`]), and their leaders too
-//! ([`preferred`]). The metadata lose what is over ([`token_expiry`]).
+//! Background maintenance: limiting the size of replicas ([`retention`], [`cleaner`],
+//! [`producer_expiry`]), placing replicas ([`balance`]) and leaders ([`preferred`]), and removing
+//! expired delegation tokens from the metadata ([`token_expiry`]).
 
 pub mod balance;
 pub mod cleaner;

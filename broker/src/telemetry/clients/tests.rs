@@ -118,7 +118,7 @@ fn what_is_wrong_with_a_push_is_told_in_kafkas_order() {
     assert_eq!(clients.admit(&good, &origin("a"), BYTES_MAX, now), Ok(()));
     let early = clients.admit(&good, &origin("a"), BYTES_MAX, now);
     assert_eq!(early, Err(ResponseError::ThrottlingQuotaExceeded));
-    // Another broker has given it its subscription.
+    // The client got its subscription from another broker.
     let moved = Clients::default().admit(&good, &origin("a"), BYTES_MAX, now);
     assert_eq!(moved, Err(ResponseError::UnknownSubscriptionId));
     let mut other = Clients::default();

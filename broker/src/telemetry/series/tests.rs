@@ -5,8 +5,7 @@ use crate::telemetry::otlp::{
 use proptest::prelude::*;
 use prost::Message as _;
 
-/// A counter and a gauge with a resource's label each, as the classes of Kafka's Java client write
-/// them.
+/// A counter and a gauge, each with a resource attribute, as encoded by Kafka's Java client.
 pub const OF_JAVA: &str = "\
     0a6a0a140a120a0b636c69656e745f7261636b12030a0162125212500a2b6f72672e6170616368652e6b6166\
     6b612e70726f64756365722e7265636f72642e73656e642e746f74616c3a210a1b1105000000000000001907\
@@ -128,10 +127,10 @@ fn what_is_no_value_too_long_or_too_much_is_left_out() {
     assert_eq!(shown(read.series), text);
 }
 
-/// Names and values of labels.
+/// Label names and values.
 type Pairs = Vec<(String, String)>;
 
-/// A series as a reader of OpenMetrics takes it: name, labels, value.
+/// Parses an OpenMetrics line into its name, labels and value.
 fn parse(line: &str) -> Option<(String, Pairs, f64)> {
     let is_name = |name: &str| {
         let mut chars = name.chars();
@@ -168,8 +167,7 @@ fn parse(line: &str) -> Option<(String, Pairs, f64)> {
 }
 
 proptest! {
-    /// No text of a client becomes anything but a value of its own label, and none takes the place
-    /// of the broker's own metrics.
+    /// Client-supplied text cannot escape its label value or impersonate the broker's own metrics.
     #[test]
     fn text_stays_text(
         names in prop::collection::vec("(tidelog[._])?[a.b_]{0,2}(_total|\\PC)?", 1..4),

@@ -1,4 +1,4 @@
-//! What each broker holds.
+//! The load of each broker.
 
 use std::collections::{BTreeMap, BTreeSet};
 use tidelog_replication::BrokerId;
@@ -7,11 +7,11 @@ use tidelog_replication::BrokerId;
 pub struct Load {
     pub replicas: usize,
     pub bytes: u64,
-    /// Partitions that prefer this broker as their leader.
+    /// The number of partitions that have this broker as their preferred leader.
     pub leads: usize,
 }
 
-/// The loads of the brokers that are counted; those of others are left out.
+/// The loads of a fixed set of brokers. Replicas on other brokers are ignored.
 #[derive(Debug, Clone)]
 pub struct Loads(BTreeMap<BrokerId, Load>);
 
@@ -48,7 +48,7 @@ impl Loads {
         }
     }
 
-    /// Brokers by one side of their load, the smallest first.
+    /// The brokers in ascending order of one load dimension.
     pub fn sorted_by(&self, side: impl Fn(&Load) -> u64) -> Vec<(BrokerId, Load)> {
         let mut all: Vec<(BrokerId, Load)> = self.0.iter().map(|(b, load)| (*b, *load)).collect();
         all.sort_by_key(|(_, load)| side(load));

@@ -1,8 +1,9 @@
-//! Keeps replicas where they should be: off brokers that are decommissioned or dead for long, and,
-//! after a broker has joined, evenly on all. The leader of the metadata group plans ([`plan`]) and
-//! asks for the moves as any client could; [`crate::metadata::members`] carries them out.
+//! The replica balancer. It moves replicas off brokers that are decommissioned or have been dead
+//! for long, and spreads them evenly after a broker joins. The metadata leader computes a [`plan`]
+//! and requests ordinary reassignments, which [`crate::metadata::members`] executes.
 //!
-//! What is asked for is in the metadata, so a new leader goes on where the last one stopped.
+//! The reassignments are stored in the metadata, so a new leader continues where the previous one
+//! stopped.
 
 mod load;
 mod plan;
@@ -21,26 +22,26 @@ use tokio::sync::watch;
 
 pub use sizes::here as sizes_here;
 
-/// Pause between two looks.
+/// Interval between checks.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
-/// Partitions that move at the same time.
+/// Maximum number of concurrent partition reassignments.
 const MOVES_MAX: usize = 32;
-/// Moves in one command.
+/// Maximum number of reassignments in one metadata command.
 const CHANGES_MAX: usize = 1000;
-/// A warning about replicas that nobody can take is not repeated sooner.
+/// Minimum interval between warnings about replicas that cannot be placed.
 const WARN_INTERVAL: Duration = Duration::from_secs(60);
 
-/// What one leader of the metadata group has seen since it leads.
+/// The balancer's state since this broker became the metadata leader.
 #[derive(Default)]
 struct Watch {
-    /// Since when each broker that is silent has been.
+    /// Since when each unreachable broker has been unreachable.
     silent: HashMap<BrokerId, Instant>,
-    /// What was there when a plan had nothing to ask for: until that changes no other will have.
+    /// The inputs of the last plan that had no moves. Planning is skipped until they change.
     settled: Option<Seen>,
     warned: Option<Instant>,
 }
 
-/// What a plan depends on, but for sizes.
+/// The inputs of a plan, except for partition sizes.
 #[derive(Debug, PartialEq, Eq)]
 struct Seen {
     applied_index: u64,
@@ -48,7 +49,7 @@ struct Seen {
     leaving: BTreeSet<BrokerId>,
 }
 
-/// Plans and asks, while this broker leads the metadata group, until `stop`.
+/// Plans and requests reassignments while this broker is the metadata leader, until `stop` is set.
 pub async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
     let mut seen = Watch::default();
     loop {
@@ -111,21 +112,21 @@ async fn look(cluster: &Cluster, seen: &mut Watch) {
     let plan = plan::plan(&picture, MOVES_MAX);
     if plan.stuck > 0 && seen.may_warn() {
         tracing::warn!(
-            "{} replicas are to leave brokers {:?}, and no other broker can take them: add a broker, or lower the \
-             replication factor",
+            "cannot move {} replicas off brokers {:?} because no other broker can take them: \
+             add a broker or lower the replication factor",
             plan.stuck,
             ids_of(&picture.leaving.iter().copied().collect::<Vec<_>>())
         );
     }
-    // What is asked for, and what ends, changes the metadata.
+    // Starting or finishing a reassignment changes the metadata, which triggers a new plan.
     seen.settled = Some(now).filter(|_| plan.moves.is_empty() && !(spread.is_some() && plan.even));
     if !plan.moves.is_empty() {
         begin(cluster, plan.moves).await;
     } else if let Some(id) = spread.filter(|_| plan.even) {
         let done = Command::FinishSpread(FinishSpread { id });
         match propose(cluster, done).await {
-            Ok(_) => tracing::info!("replicas and leaders are even"),
-            Err(refused) => tracing::debug!("spread not finished: {}", refused.message),
+            Ok(_) => tracing::info!("replicas and leaders are balanced"),
+            Err(refused) => tracing::debug!("cannot finish rebalancing: {}", refused.message),
         }
     }
 }
@@ -145,14 +146,16 @@ async fn begin(cluster: &Cluster, moves: Vec<Move>) {
         Ok(outcomes) => {
             let refused = outcomes.into_iter().filter_map(Result::err).next();
             match refused {
-                // The next look has newer metadata.
-                Some(refused) => tracing::debug!("a move was refused: {}", refused.message),
+                // The next check retries with newer metadata.
+                Some(refused) => {
+                    tracing::debug!("a reassignment was rejected: {}", refused.message)
+                }
                 None => tracing::info!(
-                    "{count} partitions move to other brokers, or prefer another leader"
+                    "reassigning replicas or preferred leaders of {count} partitions"
                 ),
             }
         }
-        Err(refused) => tracing::debug!("moves were not asked for: {}", refused.message),
+        Err(refused) => tracing::debug!("cannot request reassignments: {}", refused.message),
     }
 }
 
@@ -165,7 +168,7 @@ fn holds_any(image: &MetadataImage, leaving: &BTreeSet<BrokerId>) -> bool {
 }
 
 impl Watch {
-    /// Registered brokers that have been silent for `limit`.
+    /// The registered brokers that have been unreachable for at least `limit`.
     fn dead(
         &mut self,
         image: &MetadataImage,
@@ -222,7 +225,7 @@ mod tests {
         assert_eq!(dead(&one, 1), none);
         assert_eq!(dead(&one, 10), none);
         assert_eq!(dead(&one, 11), BTreeSet::from([BrokerId(2)]));
-        // It was back for a moment: its silence begins anew.
+        // The broker was briefly reachable, which restarts the timeout.
         assert_eq!(dead(&both, 12), none);
         assert_eq!(dead(&one, 13), none);
         assert_eq!(dead(&one, 22), none);

@@ -1,9 +1,10 @@
-//! Decides which partitions are to move, from what is there: nothing here waits or sends.
+//! Computes partition reassignments from a snapshot of the cluster, without I/O.
 //!
-//! First every replica leaves brokers that are to hold none. Then, if that is asked for, each
-//! partition's replicas are spread over the racks, and the brokers are made even: by count, by bytes,
-//! and at last by preferred leaders, which moves nothing. A move takes one replica's place in the
-//! order of preference. Spreading never moves a replica to a rack that has more of its partition.
+//! The planner first drains the brokers that are leaving. Then, if rebalancing is requested, it
+//! spreads each partition's replicas across racks and balances the brokers by replica count, by
+//! bytes, and finally by preferred leaders, which moves no data. A new replica takes the old one's
+//! position in the preference order. Rebalancing never moves a replica to a rack that has more
+//! replicas of its partition.
 
 use super::load::Loads;
 use crate::metadata::{MetadataImage, PartitionMeta, Topic};
@@ -11,22 +12,22 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use tidelog_replication::{BrokerId, GroupId};
 use uuid::Uuid;
 
-/// Bytes of two brokers that differ by less are even.
+/// Two brokers whose bytes differ by less than this are balanced.
 const BYTES_SLACK_MIN: u64 = 64 << 20;
-/// So are those that differ by less than this share of the mean: a tenth.
+/// They are also balanced if they differ by less than the mean divided by this.
 const BYTES_SLACK_SHARE: u64 = 10;
 
-/// What a plan is made from.
+/// The input of a plan.
 #[derive(Debug)]
 pub struct Picture<'a> {
     pub image: &'a MetadataImage,
-    /// Brokers that may be given replicas.
+    /// Brokers that can receive replicas.
     pub takers: BTreeSet<BrokerId>,
-    /// Brokers that are to hold nothing.
+    /// Brokers to drain.
     pub leaving: BTreeSet<BrokerId>,
-    /// Bytes of a partition; one that is not here counts as empty.
+    /// The size of each partition. A missing partition counts as empty.
     pub bytes: HashMap<GroupId, u64>,
-    /// Whether the brokers are to be made even.
+    /// Whether to rebalance the brokers.
     pub spread: bool,
 }
 
@@ -41,20 +42,20 @@ pub struct Move {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Plan {
     pub moves: Vec<Move>,
-    /// Replicas that are to leave their broker, and that no other can take.
+    /// The number of replicas that must leave their broker but that no other broker can take.
     pub stuck: usize,
-    /// Nothing is left to be done, now or when what is under way has ended.
+    /// Whether the cluster is balanced: no moves are planned or in progress.
     pub even: bool,
 }
 
-/// A partition as the plan leaves it.
+/// A partition with its planned replicas.
 struct Part<'a> {
     topic: &'a Topic,
     index: usize,
     meta: &'a PartitionMeta,
     target: Vec<BrokerId>,
     bytes: u64,
-    /// Planned, or under way already.
+    /// Whether a move is planned or already in progress.
     moves: bool,
 }
 
@@ -71,7 +72,7 @@ struct Planner<'a> {
     room: usize,
 }
 
-/// Plans at most `room` moves of replicas at the same time, those under way included.
+/// Plans moves so that at most `capacity` are in progress, including existing ones.
 pub fn plan(picture: &Picture<'_>, room: usize) -> Plan {
     let mut planner = Planner::new(picture, room);
     let stuck = planner.empty_leaving();
@@ -79,7 +80,7 @@ pub fn plan(picture: &Picture<'_>, room: usize) -> Plan {
         stuck,
         ..Plan::default()
     };
-    // Those that leave go first.
+    // Draining takes precedence over rebalancing.
     if picture.spread && planner.moves().is_empty() {
         planner.spread_racks();
         planner.spread_counts();
@@ -133,8 +134,8 @@ impl<'a> Planner<'a> {
             .collect()
     }
 
-    /// Moves replicas off the brokers that leave, also where a move under way was to end there; the
-    /// number of replicas that nobody can take.
+    /// Moves replicas off the leaving brokers, and redirects reassignments that target them.
+    /// Returns the number of replicas that cannot be placed.
     fn empty_leaving(&mut self) -> usize {
         let mut stuck = 0;
         for at in 0..self.parts.len() {
@@ -162,7 +163,7 @@ impl<'a> Planner<'a> {
         stuck
     }
 
-    /// The broker with the least on it that can have the replica instead of `gone`.
+    /// The least loaded broker that can take over the replica on `source`.
     fn taker(&self, part: &Part<'_>, gone: BrokerId) -> Option<BrokerId> {
         let free = self.loads.brokers().filter(|b| self.may_take(part, *b));
         free.min_by_key(|b| {
@@ -177,13 +178,13 @@ impl<'a> Planner<'a> {
         !part.has(broker) && !dropped.is_some_and(|replica| replica.removing)
     }
 
-    /// How many other replicas share the rack of `to`, if `to` takes the place of `from`.
+    /// How many other replicas share the rack of `to`, if `to` replaces `from`.
     fn rack_mates(&self, part: &Part<'_>, from: BrokerId, to: BrokerId) -> usize {
         let image = self.picture.image;
         image.count_in_rack_of(to, &part.target) - image.count_in_rack_of(to, &[from])
     }
 
-    /// Whether the replicas are spread over racks at least as well with `to` in the place of `from`.
+    /// Whether replacing `from` with `to` spreads the replicas across racks at least as well.
     fn keeps_racks(&self, part: &Part<'_>, from: BrokerId, to: BrokerId) -> bool {
         self.rack_mates(part, from, to) <= self.rack_mates(part, from, from)
     }
@@ -227,7 +228,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// While one broker has at least two replicas more than another, one of them moves.
+    /// Moves replicas while one broker has at least two more than another.
     fn spread_counts(&mut self) {
         while self.room > 0 {
             let Some((at, from, to)) = self.next_of_counts() else {
@@ -244,7 +245,7 @@ impl<'a> Planner<'a> {
                 if most.replicas < least.replicas + 2 {
                     break;
                 }
-                // The one that brings the bytes of the two closest to each other.
+                // Choose the partition that best evens out the bytes of the two brokers.
                 let ideal = most.bytes.saturating_sub(least.bytes) / 2;
                 let best = (0..self.parts.len())
                     .filter(|at| self.can_move(*at, *from, *to))
@@ -262,8 +263,7 @@ impl<'a> Planner<'a> {
         !part.moves && part.has(from) && self.may_take(part, to) && self.keeps_racks(part, from, to)
     }
 
-    /// Two partitions change places, a large one against a small one, while that brings two brokers
-    /// closer.
+    /// Swaps a large partition for a small one while that narrows the gap between two brokers.
     fn spread_bytes(&mut self) {
         while self.room >= 2 {
             let Some(swap) = self.next_of_bytes() else {
@@ -293,7 +293,7 @@ impl<'a> Planner<'a> {
         None
     }
 
-    /// The pair that moves closest to half of `gap`, and at least a quarter of `slack`.
+    /// The swap that moves closest to half of `gap`, and at least a quarter of `slack`.
     fn swap(&self, from: BrokerId, to: BrokerId, gap: u64, slack: u64) -> Option<Swap> {
         let sorted = |a: BrokerId, b: BrokerId| {
             let mut found: Vec<usize> = (0..self.parts.len())
@@ -311,7 +311,7 @@ impl<'a> Planner<'a> {
             for small in back.iter().skip(near.saturating_sub(1)).take(2).copied() {
                 let moved = bytes.saturating_sub(self.parts[small].bytes);
                 let miss = moved.abs_diff(gap / 2);
-                // Beyond the whole gap it would only be turned round.
+                // Moving more than the whole gap would only reverse the imbalance.
                 let helps = moved >= slack / 4 && gap.saturating_sub(moved) >= slack / 4;
                 if helps && best.as_ref().is_none_or(|(least, _)| miss < *least) {
                     let swap = Swap {
@@ -327,8 +327,8 @@ impl<'a> Planner<'a> {
         best.map(|(_, swap)| swap)
     }
 
-    /// While one broker is preferred by at least two partitions more than another, preference goes
-    /// from the one to the other, over brokers in between where they share no partition.
+    /// Shifts preferred leadership while one broker has at least two more than another. If the two
+    /// share no partition, it is shifted through intermediate brokers.
     fn spread_leaders(&mut self) {
         let brokers: Vec<BrokerId> = self.loads.brokers().collect();
         'next: loop {
@@ -350,8 +350,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Partitions whose preference, given to the broker named with each, takes one from `from` and
-    /// gives one to `to`: a shortest path.
+    /// The shortest chain of preferred leader changes that takes one leadership from `from` and
+    /// gives one to `to`. Each entry is a partition and its new preferred leader.
     fn path(
         &self,
         from: BrokerId,
