@@ -1,4 +1,4 @@
-//! Brokers stop and start again with their data.
+//! Brokers restart with their existing data.
 
 use std::time::Duration;
 
@@ -16,10 +16,10 @@ use tidelog_tests::{BrokerId, Cluster, topics, wait};
 use super::reassignment::{self, PARTITIONS, TOPIC, has_folder};
 use super::{RECOVERY_LIMIT, judge};
 
-/// Deleted and made again while a broker is away.
+/// A topic that is deleted and recreated while a broker is down.
 const TWICE: &str = "twice";
 
-/// What a broker tells of topics.
+/// Returns a broker's metadata for `topics`.
 async fn told(wire: &mut Wire, topics: &[&str]) -> Result<Vec<MetadataResponseTopic>> {
     let asked = topics.iter().map(|name| topic_name(name));
     let asked = asked.map(|name| MetadataRequestTopic::default().with_name(Some(name)));
@@ -45,7 +45,7 @@ async fn a_stopped_cluster_starts_again_with_its_data() -> Result<()> {
     Ok(())
 }
 
-/// Each broker is stopped cleanly and started again under load; the producer sees no error.
+/// Each broker is restarted cleanly under load, and the producer sees no error.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rolling_restart_loses_no_request() -> Result<()> {
     let mut cluster = Cluster::start().await?;
@@ -63,8 +63,8 @@ async fn a_rolling_restart_loses_no_request() -> Result<()> {
     Ok(())
 }
 
-/// Whoever asks a broker the moment it listens must hear of today's topics, not of yesterday's: of
-/// one that was deleted and made again the new id, and one that was made meanwhile can be deleted.
+/// A restarted broker must serve current metadata from the moment it listens: a recreated topic has
+/// its new ID, and a topic created during the downtime can be deleted.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_that_comes_back_knows_what_was_made_without_it() -> Result<()> {
     let mut cluster = Cluster::start().await?;
@@ -85,7 +85,7 @@ async fn a_broker_that_comes_back_knows_what_was_made_without_it() -> Result<()>
             Ok((told[0].error_code == 0 && id != before).then_some(id))
         })
         .await?;
-        // Nobody answers it at first.
+        // At first no peer responds to the restarted broker.
         let others: Vec<BrokerId> = (1..=3).filter(|id| *id != away).collect();
         for id in &others {
             cluster.broker(*id).pause()?;
@@ -107,20 +107,20 @@ async fn a_broker_that_comes_back_knows_what_was_made_without_it() -> Result<()>
         woken?;
         deleted?;
         let id = told(&mut wire, &[TWICE]).await?[0].topic_id;
-        ensure!(id == made_again, "broker {away} tells of an earlier topic");
+        ensure!(id == made_again, "broker {away} reports a stale topic ID");
         cluster.broker_mut(away).wait_ready(RECOVERY_LIMIT).await?;
     }
     Ok(())
 }
 
-/// A broker starts with the metadata of its last checkpoint. By them it is the only founder of a
-/// partition that it has given away since: it must not form the group once more, beside the replica
-/// that has the records, also when it has heard of the present metadata by the time it comes to
-/// that partition.
+/// A broker starts with the metadata of its last checkpoint, in which it is the only initial
+/// replica of a partition that has since been reassigned. It must not bootstrap a second Raft group
+/// beside the replica that has the records, even if it has received the current metadata by the
+/// time it opens that partition.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_that_was_moved_away_is_not_made_again_by_old_metadata() -> Result<()> {
     let mut cluster = reassignment::start().await?;
-    // Opened before the other, in the order of names; it takes a while.
+    // Topics are opened in name order, so this large topic delays the opening of the other.
     topics::create(&cluster, "before", 300, 3).await?;
     topics::create(&cluster, TOPIC, PARTITIONS, 1).await?;
     let placed = reassignment::replicas(&cluster, 3).await?;
@@ -132,19 +132,23 @@ async fn a_replica_that_was_moved_away_is_not_made_again_by_old_metadata() -> Re
     let target = [(partition, Some(vec![1]))];
     let answers = reassignment::reassign_of(&cluster, 1, TOPIC, &target).await?;
     ensure!(answers == [0], "{answers:?}");
-    // Before it says so, a crash may have it remember the replica, and remove it once more.
+    // If the broker crashes before it logs the removal, it may recover the replica and remove it
+    // again.
     wait::until("the removal at broker 3", RECOVERY_LIMIT, async || {
         let said = cluster.broker(3).log_tail();
         Ok(said.contains("has moved away and is removed").then_some(()))
     })
     .await?;
-    ensure!(!has_folder(&cluster, 3, partition), "it is there still");
+    ensure!(
+        !has_folder(&cluster, 3, partition),
+        "the partition directory still exists"
+    );
 
     cluster.broker_mut(3).kill()?;
     cluster.restart(3).await?;
     ensure!(
         !has_folder(&cluster, 3, partition),
-        "the replica is made again"
+        "the replica was recreated"
     );
     let load = Load::start(&cluster.bootstrap(), TOPIC, PARTITIONS).await?;
     load.progress(300, RECOVERY_LIMIT).await?;
@@ -152,8 +156,8 @@ async fn a_replica_that_was_moved_away_is_not_made_again_by_old_metadata() -> Re
     reassignment::judge(&cluster, 1, written.history).await
 }
 
-/// What a crash has left of a deleted topic goes with the next start, also where the journal knows
-/// nothing of it.
+/// Startup removes the directories that a crash left of a deleted topic, even if the journal has no
+/// record of them.
 #[tokio::test(flavor = "multi_thread")]
 async fn folders_left_of_deleted_topics_go_with_a_start() -> Result<()> {
     let mut cluster = Cluster::start().await?;
@@ -183,15 +187,15 @@ async fn folders_left_of_deleted_topics_go_with_a_start() -> Result<()> {
     Ok(())
 }
 
-/// A broker that hears nobody does not know whether a topic that it remembers is still there: it
-/// must not tell who creates one of that name that it is.
+/// An isolated broker cannot know whether a topic in its stale metadata still exists, so it must
+/// not respond to CreateTopics with TOPIC_ALREADY_EXISTS.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_without_the_others_does_not_say_that_a_topic_exists() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     topics::create(&cluster, TWICE, 1, 3).await?;
     cluster.broker_mut(3).stop().await?;
     cluster.restart(3).await?;
-    // As it is now, it remembers the topic.
+    // The broker's stored metadata now includes the topic.
     cluster.broker_mut(3).kill()?;
     let create = CreateTopicsRequest::default()
         .with_topics(vec![
@@ -223,22 +227,25 @@ async fn a_broker_without_the_others_does_not_say_that_a_topic_exists() -> Resul
     }
     wait::until("the new topic", RECOVERY_LIMIT, async || {
         let code = answer(&cluster).await?;
-        ensure!(code != exists, "broker 3 tells of an earlier topic");
+        ensure!(
+            code != exists,
+            "broker 3 reports a deleted topic as existing"
+        );
         Ok((code == 0).then_some(()))
     })
     .await
 }
 
-/// Nor may it tell who deletes that topic that there is none, when another of that name has been
-/// made meanwhile. Found by `tidelog-jepsen run --minutes 30 --seed 205`, where the broker had only
-/// been paused.
+/// A broker with stale metadata must not respond to DeleteTopics with an unknown-topic error if the
+/// topic has since been recreated. Found by `tidelog-jepsen run --minutes 30 --seed 205`, where the
+/// broker had only been paused.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_that_remembers_an_earlier_topic_deletes_the_present_one() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     topics::create(&cluster, TWICE, 1, 3).await?;
     cluster.broker_mut(3).stop().await?;
     cluster.restart(3).await?;
-    // As it is now, it remembers the topic.
+    // The broker's stored metadata now includes the topic.
     cluster.broker_mut(3).kill()?;
     topics::delete(&cluster, 1, TWICE).await?;
     topics::create(&cluster, TWICE, 1, 3).await?;
@@ -252,7 +259,7 @@ async fn a_broker_that_remembers_an_earlier_topic_deletes_the_present_one() -> R
     })
     .await?;
     let wake = async {
-        // It begins with what it remembers once it has waited for the others in vain, 5 s.
+        // After waiting 5 s for its peers, the broker starts with its stored metadata.
         tokio::time::sleep(Duration::from_secs(7)).await;
         [1, 2]
             .into_iter()

@@ -12,7 +12,7 @@ use tidelog_tests::{Cluster, ClusterOptions, wait};
 
 use super::RECOVERY_LIMIT;
 
-/// One broker, and a folder for a backup.
+/// One broker, and a directory for a backup.
 struct Fixture {
     cluster: Cluster,
     admin: Admin,
@@ -33,9 +33,9 @@ impl Fixture {
         })
     }
 
-    /// Runs a command line in which `BACKUP` stands for the folder.
+    /// Runs a command line in which `BACKUP` stands for the backup directory.
     fn run(&self, line: &str) -> Result<String> {
-        let folder = self.folder.path().to_str().context("a UTF-8 path")?;
+        let folder = self.folder.path().to_str().context("path is not UTF-8")?;
         let args = line.split(' ');
         let args: Vec<_> = args
             .map(|a| if a == "BACKUP" { folder } else { a })
@@ -56,7 +56,9 @@ impl Fixture {
     async fn default_retention_ms(&self) -> Result<String> {
         let source = ConfigSource::DynamicDefaultBroker;
         let mut settings = self.settings(ConfigResource::AllBrokers, source).await?;
-        settings.remove("log.retention.ms").context("a retention")
+        settings
+            .remove("log.retention.ms")
+            .context("log.retention.ms is not set")
     }
 }
 
@@ -68,7 +70,7 @@ async fn only_a_full_restore_changes_broker_settings_and_it_lists_them() -> Resu
     fixture.run("broker alter 1 --set broker.maintenance=true")?;
     fixture.run("group alter jobs --set share.delivery.count.limit=3")?;
     let (group, source) = (ConfigResource::Group("jobs".into()), ConfigSource::Group);
-    // A group is in a backup once it exists.
+    // A backup includes only groups that exist, so create the group by committing an offset.
     let offsets = [(TopicPartition::new("ledger", 0), 0)].into();
     fixture.admin.alter_group_offsets("jobs", &offsets).await?;
     fixture.run("cluster backup BACKUP --topic prices")?;
@@ -107,7 +109,7 @@ async fn a_record_that_fits_only_when_compressed_is_restored() -> Result<()> {
     let fixture = Fixture::start().await?;
     let bootstrap = fixture.cluster.bootstrap();
     fixture.run("topic create large --partitions 1 --config segment.bytes=1048576")?;
-    // The second is larger than a default producer's buffer.
+    // The second value is larger than the default producer buffer.
     let values = [1_700_000, 33 << 20].map(|bytes| vec![b'x'; bytes]);
     let config = ProducerConfig::default()
         .with_compression(Compression::Gzip)
@@ -165,7 +167,7 @@ async fn a_group_keeps_its_offsets_in_other_topics() -> Result<()> {
     let committed = admin.group_offsets("g").await?;
     ensure!((committed[&deleted].offset, committed[&kept].offset) == (1, 2));
 
-    // With an active member, the restore is refused before it creates the topic.
+    // With an active member, the restore is rejected before it creates the topic.
     delete().await?;
     let bootstrap = fixture.cluster.bootstrap();
     let args = ["consume", "kept", "--follow", "--group", "g"];
@@ -179,7 +181,7 @@ async fn a_group_keeps_its_offsets_in_other_topics() -> Result<()> {
     })
     .await?;
     let refused = fixture.run("cluster restore BACKUP --beside").err();
-    let refused = refused.context("a refusal")?.to_string();
+    let refused = refused.context("the restore must fail")?.to_string();
     ensure!(refused.contains("--skip-group g"), "{refused}");
     fixture.run("cluster restore BACKUP --beside --skip-group g")?;
     Ok(())

@@ -1,4 +1,4 @@
-//! Old records leave on all replicas at once, by settings that are changed while the brokers run.
+//! Retention deletes old records consistently on all replicas, and follows dynamic config changes.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -37,7 +37,7 @@ async fn start() -> Result<Cluster> {
     .await
 }
 
-/// Four records of 256 KiB a round.
+/// Writes four records of 250 KB per round.
 async fn write(cluster: &Cluster, writer: &mut Writer, rounds: u32, timestamp: i64) -> Result<()> {
     for round in 0..rounds {
         let updates: Vec<_> = (0..4)
@@ -54,7 +54,7 @@ async fn alter(cluster: &Cluster, topic: &str, name: &str, value: &str) -> Resul
     Ok(())
 }
 
-/// Error code and message.
+/// Alters a topic config, and returns the error code and message.
 async fn try_alter(
     cluster: &Cluster,
     topic: &str,
@@ -70,14 +70,14 @@ async fn try_alter(
         .with_configs(vec![config]);
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
     let broker = cluster.brokers.iter().find(|b| b.is_started());
-    let mut wire = Wire::connect(broker.context("a running broker")?.kafka).await?;
+    let mut wire = Wire::connect(broker.context("no broker is running")?.kafka).await?;
     let answer = wire.call(&request, 1).await?;
     let told = &answer.responses[0];
     let message = told.error_message.as_ref().map(ToString::to_string);
     Ok((told.error_code, message.unwrap_or_default()))
 }
 
-/// Waits until every broker tells clients the same log start, and it is as wanted.
+/// Waits until all brokers report the same log start offset and it satisfies `expected`.
 async fn starts_at(cluster: &Cluster, topic: &str, wanted: impl Fn(i64) -> bool) -> Result<i64> {
     wait::until("all replicas start at the same offset", LIMIT, async || {
         let mut starts = Vec::new();
@@ -91,8 +91,8 @@ async fn starts_at(cluster: &Cluster, topic: &str, wanted: impl Fn(i64) -> bool)
     .await
 }
 
-/// Waits until a replica has as many segments as wanted: they go just after the log start has
-/// moved.
+/// Waits until a replica's segment count satisfies `expected`. Segments are deleted shortly after
+/// the log start offset advances.
 async fn files_become(broker: &Broker, topic: &str, wanted: impl Fn(usize) -> bool) -> Result<()> {
     let dir = segments::partition_dir(broker, topic, 0);
     wait::until("segments are removed", LIMIT, async || {
@@ -109,14 +109,14 @@ async fn retention_is_changed_at_run_time_and_all_replicas_follow() -> Result<()
     let mut writer = Writer::new(topic);
     write(&cluster, &mut writer, 6, now_ms()).await?;
     starts_at(&cluster, topic, |s| s == 0).await?;
-    // By size: 24 records, a little less than four a segment.
+    // Retention by size: 24 records, slightly fewer than four per segment.
     alter(&cluster, topic, "retention.bytes", "3000000").await?;
     let start = starts_at(&cluster, topic, |s| s > 0).await?;
     ensure!((9..=15).contains(&start), "{start}");
     for broker in &cluster.brokers {
         files_become(broker, topic, |count| count <= 5).await?;
     }
-    // By time, also what the segment being written holds.
+    // Retention by time, which also covers the active segment.
     alter(&cluster, topic, "retention.ms", "1").await?;
     starts_at(&cluster, topic, |s| s == 24).await?;
     alter(&cluster, topic, "retention.ms", "-1").await?;
@@ -143,13 +143,16 @@ async fn records_are_deleted_up_to_the_high_watermark_everywhere() -> Result<()>
         ]);
     let mut wire = Wire::connect(cluster.broker(leader).kafka).await?;
     let answer = wire.call(&request, 2).await?;
-    let told = answer.topics[0].partitions.first().context("a partition")?;
+    let told = answer.topics[0]
+        .partitions
+        .first()
+        .context("no partition in the response")?;
     ensure!((told.error_code, told.low_watermark) == (0, 12), "{told:?}");
     starts_at(&cluster, topic, |s| s == 12).await?;
     for broker in &cluster.brokers {
         files_become(broker, topic, |count| count == 0).await?;
     }
-    // It stays so, and writing goes on.
+    // The log start offset survives a leader change and a restart, and writes continue.
     cluster.broker_mut(leader).kill()?;
     write(&cluster, &mut writer, 1, now_ms()).await?;
     cluster.restart(leader).await?;
@@ -162,10 +165,10 @@ const NOT_ENOUGH_REPLICAS: i16 = 19;
 const INVALID_TIMESTAMP: i16 = 32;
 const INVALID_CONFIG: i16 = 40;
 
-/// Sends one batch of one record to the leader until it is answered as wanted: settings reach
-/// brokers one after another.
+/// Sends a one-record batch to the leader until the error code is `expected`. Config changes reach
+/// the brokers asynchronously.
 async fn answered(cluster: &Cluster, topic: &str, timestamp: i64, wanted: i16) -> Result<()> {
-    let what = format!("error {wanted} for a batch of {timestamp}");
+    let what = format!("error {wanted} for a batch with timestamp {timestamp}");
     wait::until(&what, LIMIT, async || {
         let leader = topics::leader_of(cluster, topic, 0).await?;
         let mut wire = Wire::connect(cluster.broker(leader).kafka).await?;
@@ -184,7 +187,7 @@ async fn settings_of_a_topic_hold_from_the_next_batch_on() -> Result<()> {
     answered(&cluster, topic, now_ms(), 0).await?;
     let leader = topics::leader_of(&cluster, topic, 0).await?;
 
-    // The broker compresses what comes without compression.
+    // The broker compresses uncompressed batches.
     alter(&cluster, topic, "compression.type", "zstd").await?;
     wait::until("a compressed batch", LIMIT, async || {
         let mut wire = Wire::connect(cluster.broker(leader).kafka).await?;
@@ -216,7 +219,7 @@ async fn settings_of_a_topic_hold_from_the_next_batch_on() -> Result<()> {
         "{error} {message}"
     );
 
-    // All three, where two are a majority.
+    // Require all three replicas, although two are a majority.
     alter(&cluster, topic, "min.insync.replicas", "3").await?;
     answered(&cluster, topic, now_ms(), 0).await?;
     let away = leader % 3 + 1;

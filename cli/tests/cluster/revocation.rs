@@ -28,7 +28,7 @@ async fn is_served(wire: &mut Wire) -> Result<()> {
     wire.call(&MetadataRequest::default(), 9).await.map(drop)
 }
 
-/// Waits until a broker has heard of the user's password.
+/// Connects, retrying until the user's password has propagated to the broker.
 async fn connect_soon(broker: SocketAddr, user: &str, password: &str) -> Result<Wire> {
     wait::until("authentication", RECOVERY_LIMIT, async || {
         connect(broker, user, password).await.map(Some)
@@ -79,8 +79,8 @@ async fn removing_a_user_closes_its_connections_and_a_new_password_does_not() ->
     let ann = client(&cluster, Sasl::plain("ann", "rotated")).await?;
     let _ = ann.delete_password("ann", HASH).await;
     for wire in idle.iter_mut().chain(&mut polling) {
-        // A replica that is not ready answers a fetch at once. The others would wait for longer
-        // than this does.
+        // A replica that is not ready responds to a fetch immediately. The other fetches would
+        // outlast this read's timeout.
         while wire.receive_frame().await?.is_some() {}
     }
     for wire in &mut others {
@@ -108,7 +108,7 @@ async fn connections_end_with_their_delegation_token_and_tokens_with_their_owner
     let soon = Some(Duration::from_millis(500));
     ann.expire_delegation_token(&tokens[1].hmac, soon).await?;
     cluster.wait_for_log(TOKEN_ENDED, 2).await?;
-    ensure!(closed()? == 2, "the third token is valid");
+    ensure!(closed()? == 2, "the third token must remain valid");
 
     cluster.admin.delete_password("ann", HASH).await?;
     cluster.wait_for_log(TOKEN_ENDED, 3).await?;

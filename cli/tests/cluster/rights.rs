@@ -1,4 +1,5 @@
-//! What an ordinary user may do to topics, records and transactions: nothing but what rules allow.
+//! Authorization of topic, record and transaction requests: an ordinary user may do only what ACLs
+//! allow.
 
 mod transactions;
 
@@ -37,7 +38,7 @@ use super::secured::{Row, Secured, allow, allow_to_cluster};
 
 const OPEN: &str = "open";
 const SECRET: &str = "secret";
-/// Whoever asks for it makes it.
+/// A topic that is auto-created by a Metadata request.
 const MADE: &str = "made";
 const TRANSACTION: &str = "t";
 const TRANSACTIONAL: i16 = 0x10;
@@ -229,7 +230,7 @@ fn describe(name: &str) -> MetadataRequest {
     MetadataRequest::default().with_topics(Some(vec![asked]))
 }
 
-/// Who may describe a topic that is not there does not create it by asking.
+/// Describe permission on a missing topic is not enough to auto-create it.
 async fn creation_on_demand_takes_its_right(secured: &Secured) -> Result<()> {
     let mut wire = Wire::connect(secured.open()).await?;
     let mut told = async |creates: bool| -> Result<i16> {
@@ -254,7 +255,7 @@ async fn creation_on_demand_takes_its_right(secured: &Secured) -> Result<()> {
     secured.withdraw(&rules).await
 }
 
-/// Reads both topics from their beginnings, as a step of a session `(id, epoch)`.
+/// Builds a fetch of `topics` from offset 0, in the fetch session `(id, epoch)`.
 fn fetch(topics: &[&str], (id, epoch): (i32, i32)) -> FetchRequest {
     let topics = topics.iter().map(|name| {
         let partition = FetchPartition::default().with_partition_max_bytes(1_000);
@@ -269,7 +270,7 @@ fn fetch(topics: &[&str], (id, epoch): (i32, i32)) -> FetchRequest {
         .with_topics(topics.collect())
 }
 
-/// Error codes by topic, of whatever names them.
+/// Collects (topic, error code) pairs, sorted by topic.
 fn codes<'a>(all: impl IntoIterator<Item = (&'a TopicName, i16)>) -> Vec<(String, i16)> {
     let mut codes: Vec<_> = all
         .into_iter()
@@ -283,7 +284,7 @@ fn expected(of_open: i16, of_secret: i16) -> Vec<(String, i16)> {
     vec![(OPEN.to_owned(), of_open), (SECRET.to_owned(), of_secret)]
 }
 
-/// A forbidden topic beside one that is not.
+/// In a request with an authorized and an unauthorized topic, only the latter fails.
 async fn one_fails_alone(secured: &Secured, open_id: Uuid, secret_id: Uuid) -> Result<()> {
     let denied = NO_TOPIC.code();
     let rules = [
@@ -298,7 +299,7 @@ async fn one_fails_alone(secured: &Secured, open_id: Uuid, secret_id: Uuid) -> R
     let mut both = produce(OPEN, 0, records.clone());
     both.topic_data
         .extend(produce(SECRET, 0, records.clone()).topic_data);
-    wait::until("the rules to count", RECOVERY_LIMIT, async || {
+    wait::until("the ACLs take effect", RECOVERY_LIMIT, async || {
         let answer = wire.call(&both, PRODUCE_VERSION).await?;
         let told = answer.responses.iter();
         let told = codes(told.map(|t| (&t.name, t.partition_responses[0].error_code)));
@@ -329,7 +330,10 @@ async fn one_fails_alone(secured: &Secured, open_id: Uuid, secret_id: Uuid) -> R
         .call(&MetadataRequest::default().with_topics(None), 12)
         .await?;
     let names: Vec<_> = all.topics.iter().flat_map(|t| &t.name).collect();
-    ensure!(names == [&topic_name(OPEN)], "of all topics: {names:?}");
+    ensure!(
+        names == [&topic_name(OPEN)],
+        "listing all topics: {names:?}"
+    );
     let by_name = [OPEN, SECRET]
         .map(|name| MetadataRequestTopic::default().with_name(Some(topic_name(name))));
     let by_id = [open_id, secret_id].map(|id| {
@@ -353,7 +357,7 @@ async fn one_fails_alone(secured: &Secured, open_id: Uuid, secret_id: Uuid) -> R
         ensure!(told == [open, (denied, secret)], "{told:?}");
     }
 
-    // Nor does an error tell the name of what is only known by its id.
+    // An error must not reveal the name of a topic that the client knows only by ID.
     let mut by_id = produce("", 0, records.clone());
     by_id.topic_data[0].topic_id = secret_id;
     let answer = wire.call(&by_id, PRODUCE_VERSION + 1).await?;
@@ -375,15 +379,20 @@ async fn one_fails_alone(secured: &Secured, open_id: Uuid, secret_id: Uuid) -> R
         );
     }
 
-    // No answer is expected, so only the end of the connection can tell.
+    // With `acks=0` there is no response, so the broker signals the error by closing the
+    // connection.
     let (_, unanswered) =
         wire.encode(&produce(SECRET, 0, records).with_acks(0), PRODUCE_VERSION)?;
     wire.send_frame(&unanswered).await?;
-    ensure!(wire.receive_frame().await?.is_none(), "it goes on");
+    ensure!(
+        wire.receive_frame().await?.is_none(),
+        "the connection stayed open"
+    );
     secured.withdraw(&rules).await
 }
 
-/// A session that has read a topic for a while stops when the right is gone, and goes on with it.
+/// An established fetch session fails when its ACL is deleted, and resumes when the ACL is
+/// restored.
 async fn sessions_hear_of_new_rules(secured: &Secured) -> Result<()> {
     let read = [allow(Operation::Read, ResourceKind::Topic, OPEN)];
     secured.root.create_rules(&read).await?;
@@ -401,10 +410,13 @@ async fn sessions_hear_of_new_rules(secured: &Secured) -> Result<()> {
             let answer = wire.call(&fetch(&[], (id, epoch)), 11).await?;
             ensure!(
                 answer.error_code == 0,
-                "error {} of the session",
+                "session error {}",
                 answer.error_code
             );
-            let topic = answer.responses.first().context("nothing new")?;
+            let topic = answer
+                .responses
+                .first()
+                .context("empty incremental response")?;
             Ok((topic.partitions[0].error_code == expected).then_some(()))
         })
         .await

@@ -1,4 +1,4 @@
-//! What an ordinary user may do to groups, settings, the cluster and the rules themselves.
+//! Authorization of group, config, cluster and ACL requests.
 
 use anyhow::{Context, Result, ensure};
 use kafka_protocol::error::ResponseError;
@@ -37,7 +37,7 @@ use super::secured::{Row, Secured, allow, allow_to_cluster};
 const OPEN: &str = "open";
 const SECRET: &str = "secret";
 const GROUP: &str = "g";
-/// Nobody is in it.
+/// A group that does not exist.
 const UNKNOWN: &str = "unknown";
 
 const NO_TOPIC: ResponseError = ResponseError::TopicAuthorizationFailed;
@@ -45,7 +45,7 @@ const NO_GROUP: ResponseError = ResponseError::GroupAuthorizationFailed;
 const NO_CLUSTER: ResponseError = ResponseError::ClusterAuthorizationFailed;
 const NO_TRANSACTION: ResponseError = ResponseError::TransactionalIdAuthorizationFailed;
 
-/// Kafka's kinds of settings (`ConfigResource.Type`).
+/// Kafka's config resource types (`ConfigResource.Type`).
 const TOPICS: i8 = 2;
 const BROKERS: i8 = 4;
 const LOGGERS: i8 = 8;
@@ -68,7 +68,7 @@ fn group(operation: Operation) -> Rule {
     allow(operation, ResourceKind::Group, GROUP)
 }
 
-/// Commits an offset of each topic, as somebody who is no member.
+/// Builds a non-member commit of one offset per topic.
 fn commit(topics: &[&str]) -> OffsetCommitRequest {
     let topics = topics.iter().map(|topic| {
         OffsetCommitRequestTopic::default()
@@ -104,7 +104,7 @@ fn offsets() -> Vec<Row> {
     let found = |r: &FindCoordinatorResponse| r.coordinators[0].error_code;
     let transaction = allow(Operation::Describe, ResourceKind::TransactionalId, GROUP);
     let committed = |r: &OffsetCommitResponse| r.topics[0].partitions[0].error_code;
-    // An error of the whole group leaves no place for those of topics.
+    // A response with a group-level error has no topic entries.
     let fetched = |r: &OffsetFetchResponse| {
         let topic = r.groups[0].topics.first();
         topic.map_or(r.groups[0].error_code, |t| t.partitions[0].error_code)
@@ -148,7 +148,7 @@ fn offsets() -> Vec<Row> {
             fetched,
         )
         .having([group(describe)]),
-        // The first version has no other place for an error.
+        // Version 1 has no top-level error code.
         Row::new((fetch_one.clone(), 1), group(describe), NO_GROUP, |r| {
             r.topics[0].partitions[0].error_code
         })
@@ -166,7 +166,7 @@ fn offsets() -> Vec<Row> {
     ]
 }
 
-/// Of members that there are not, so that nothing comes of what is allowed.
+/// The requests name unknown members, so they have no effect when authorized.
 fn groups() -> Vec<Row> {
     let read = || allow(Operation::Read, ResourceKind::Group, UNKNOWN);
     let describe = || allow(Operation::Describe, ResourceKind::Group, UNKNOWN);
@@ -319,7 +319,7 @@ fn configs() -> Vec<Row> {
             Row::new((change, 1), alter(), denied, |r| r.responses[0].error_code),
             Row::new((replace, 2), alter(), denied, |r| r.responses[0].error_code),
         ];
-        // Levels of loggers cannot be replaced as a whole, whoever asks.
+        // AlterConfigs does not support loggers, regardless of permissions.
         rows.into_iter().take(if kind == LOGGERS { 2 } else { 3 })
     });
     let list = ListConfigResourcesRequest::default();
@@ -343,7 +343,7 @@ fn cluster() -> Vec<Row> {
             FeatureUpdateKey::default().with_feature(text("no.such.feature")),
         ])
         .with_validate_only(true);
-    // Neither is right, so that nothing comes of it.
+    // Both requests are invalid, so they have no effect when authorized.
     let create = CreateAclsRequest::default().with_creations(vec![AclCreation::default()]);
     let delete = DeleteAclsRequest::default().with_filters(vec![DeleteAclsFilter::default()]);
     let find = DescribeAclsRequest::default();
@@ -362,7 +362,8 @@ fn cluster() -> Vec<Row> {
     ]
 }
 
-/// A forbidden topic beside one that is not, in offsets; groups that may not be seen.
+/// Offset requests reject or omit only the unauthorized topic, and ListGroups omits unauthorized
+/// groups.
 async fn what_is_forbidden_is_refused_alone_or_left_out(secured: &Secured) -> Result<()> {
     let denied = NO_TOPIC.code();
     let rules = [
@@ -377,7 +378,7 @@ async fn what_is_forbidden_is_refused_alone_or_left_out(secured: &Secured) -> Re
             let answer = wire.call(&commit(&[OPEN, SECRET]), 8).await?;
             let told = answer.topics.iter().map(|t| t.partitions[0].error_code);
             let told: Vec<i16> = told.collect();
-            ensure!(told == expected, "it says {told:?}");
+            ensure!(told == expected, "error codes are {told:?}");
             Ok(Some(()))
         })
         .await
@@ -394,7 +395,7 @@ async fn what_is_forbidden_is_refused_alone_or_left_out(secured: &Secured) -> Re
         let told = answer.groups[0].topics.iter();
         let told = told.map(|t| (t.name.as_str(), t.partitions[0].error_code));
         let told: Vec<_> = told.collect();
-        ensure!(told == expected, "{told:?} of {asked:?}");
+        ensure!(told == expected, "{told:?} for {asked:?}");
     }
 
     let list = ListGroupsRequest::default();
@@ -410,7 +411,7 @@ async fn what_is_forbidden_is_refused_alone_or_left_out(secured: &Secured) -> Re
     wait::until("no groups", RECOVERY_LIMIT, is_hidden).await
 }
 
-/// Who may describe a group and not all that it reads sees nothing of it.
+/// Describing a group also requires Describe permission on all topics that it consumes.
 async fn a_group_is_described_to_who_knows_its_topics(secured: &Secured) -> Result<()> {
     let rules = [
         allow(Operation::Read, ResourceKind::Group, "members"),
@@ -436,12 +437,18 @@ async fn a_group_is_described_to_who_knows_its_topics(secured: &Secured) -> Resu
     let describe =
         ConsumerGroupDescribeRequest::default().with_group_ids(vec![group_id("members")]);
     let described = wire.call(&describe, 0).await?;
-    let seen = described.groups.first().context("a group")?;
+    let seen = described
+        .groups
+        .first()
+        .context("no group in the response")?;
     ensure!(seen.error_code == 0 && seen.members.len() == 1, "{seen:?}");
     secured.withdraw(&rules[1..]).await?;
     wait::until("the group to be hidden", RECOVERY_LIMIT, async || {
         let described = wire.call(&describe, 0).await?;
-        let seen = described.groups.first().context("a group")?;
+        let seen = described
+            .groups
+            .first()
+            .context("no group in the response")?;
         ensure!(seen.error_code == NO_TOPIC.code(), "{seen:?}");
         ensure!(seen.members.is_empty(), "{seen:?}");
         Ok(Some(()))
@@ -450,7 +457,8 @@ async fn a_group_is_described_to_who_knows_its_topics(secured: &Secured) -> Resu
     secured.withdraw(&rules[..1]).await
 }
 
-/// An application of Kafka Streams needs topics of its own, and is told what keeps it from them.
+/// A Kafka Streams application needs internal topics. Its heartbeat status names the permission
+/// that it lacks to create them.
 async fn topics_of_applications_take_their_right(secured: &Secured) -> Result<()> {
     let changelog = "app-state-changelog";
     let rules = [
@@ -480,7 +488,8 @@ async fn topics_of_applications_take_their_right(secured: &Secured) -> Result<()
     secured.withdraw(&rules).await
 }
 
-/// Clients that ask what they may do are told nothing of a cluster that they may not describe.
+/// Authorized cluster operations are reported only to clients with Describe permission on the
+/// cluster.
 async fn rights_to_the_cluster_are_told_with_one(secured: &Secured) -> Result<()> {
     let ask = DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
     let told = async |expected: i32| {
@@ -489,7 +498,7 @@ async fn rights_to_the_cluster_are_told_with_one(secured: &Secured) -> Result<()
             let may = answer.cluster_authorized_operations;
             ensure!(
                 answer.error_code == 0 && may == expected,
-                "it says {may:#b}"
+                "authorized operations are {may:#b}"
             );
             Ok(Some(()))
         })
@@ -504,7 +513,7 @@ async fn rights_to_the_cluster_are_told_with_one(secured: &Secured) -> Result<()
     secured.withdraw(&[create, alter].concat()).await
 }
 
-/// Thousands of rules in one request, and what filters find of them.
+/// Creates thousands of ACLs in one request, then describes and deletes them with filters.
 async fn filters_find_rules(secured: &Secured) -> Result<()> {
     let many = (0..2_500).map(|n| {
         let names = match n % 2 {
@@ -533,7 +542,7 @@ async fn filters_find_rules(secured: &Secured) -> Result<()> {
         .root
         .delete_rules(&[covering, of_ann.clone()])
         .await?;
-    ensure!(gone.len() == many.len(), "{} are gone", gone.len());
+    ensure!(gone.len() == many.len(), "{} ACLs were deleted", gone.len());
     let left = secured.root.describe_rules(&of_ann).await?;
     ensure!(left.is_empty(), "{left:?}");
 
@@ -544,7 +553,10 @@ async fn filters_find_rules(secured: &Secured) -> Result<()> {
         NamePattern::Literal(String::new()),
     );
     let refused = secured.root.create_rules(&[nobody]).await;
-    let refused = refused.err().context("a rule for no name")?.to_string();
+    let refused = refused
+        .err()
+        .context("an ACL with an empty resource name must be rejected")?
+        .to_string();
     ensure!(refused.contains("Invalid empty resource name"), "{refused}");
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! `tidelog dev --secure`: its files let both users in, who then may do what they should, and the
-//! audit log tells.
+//! `tidelog dev --secure`: the generated client files authenticate both users, ACLs restrict them,
+//! and the audit log records it.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -44,7 +44,7 @@ impl Place {
         Dev::start(&[&args, more].concat(), &out)
     }
 
-    /// A program, with a text to read; what it has printed.
+    /// Runs a program with `input` on stdin, and returns its output.
     fn run(&self, program: &Path, args: &[&str], input: &str) -> Result<Output> {
         let mut process = Command::new(program)
             .args(args)
@@ -53,8 +53,8 @@ impl Place {
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()?;
-        let mut stdin = process.stdin.take().context("its input")?;
-        // One that has been refused may not read it.
+        let mut stdin = process.stdin.take().context("stdin is not piped")?;
+        // A program whose request is denied may exit without reading its input.
         let _ = stdin.write_all(input.as_bytes());
         drop(stdin);
         Ok(process.wait_with_output()?)
@@ -98,9 +98,12 @@ async fn a_secure_cluster_lets_in_who_has_its_files() -> Result<()> {
     ensure!(printed(&place.tidelog("user", &read, "")?)?.contains("1\n2\n"));
     printed(&place.tidelog("admin", &["topic", "create", "others"], "")?)?;
     let refused = place.tidelog("user", &["produce", "others"], "1\n")?;
-    ensure!(!refused.status.success(), "it may write everywhere");
+    ensure!(
+        !refused.status.success(),
+        "the user could write to an unauthorized topic"
+    );
 
-    // A client of others, if this machine has it.
+    // A third-party client, if it is installed.
     let kcat = Path::new("/usr/bin/kcat");
     if kcat.exists() {
         let settings = place.clients().join("user.librdkafka.conf");
@@ -121,7 +124,7 @@ async fn a_secure_cluster_lets_in_who_has_its_files() -> Result<()> {
         Ok(admin) => admin.describe_cluster().await.map(drop),
         Err(error) => Err(error),
     };
-    ensure!(asked.is_err(), "a client without TLS got in");
+    ensure!(asked.is_err(), "a client connected without TLS");
 
     wait::until("the denial in the audit log", RECOVERY_LIMIT, async || {
         let log = fs::read_to_string(place.audit_log())?;
@@ -145,7 +148,7 @@ async fn a_secure_cluster_lets_in_who_has_its_files() -> Result<()> {
     })
     .await?;
 
-    // Its data have what proves passwords.
+    // The broker's data directory contains SCRAM credentials.
     let folder = place.clients().with_file_name("1");
     let mode = fs::metadata(folder)?.permissions().mode();
     ensure!(mode & 0o077 == 0, "mode {mode:o}");
@@ -157,11 +160,14 @@ async fn a_secure_cluster_lets_in_who_has_its_files() -> Result<()> {
     open.prints("add --secure", RECOVERY_LIMIT).await?;
     let mut dev = place.start(&["--secure"])?;
     dev.prints("Ctrl-C stops all", RECOVERY_LIMIT).await?;
-    ensure!(texts(&place.clients())? == before, "other files");
+    ensure!(
+        texts(&place.clients())? == before,
+        "the client files changed"
+    );
     ensure!(printed(&place.tidelog("user", &read, "")?)?.contains("1\n2\n"));
     dev.stop().await?;
 
-    // Another one would be in the files only.
+    // A regenerated password would exist only in the client files, not in the cluster.
     fs::remove_file(place.clients().join("admin.password"))?;
     let mut dev = place.start(&["--secure"])?;
     dev.prints("admin.password is gone", RECOVERY_LIMIT).await?;

@@ -1,5 +1,5 @@
-//! A broker that asks rules, for tests of rights. The super user comes in with a certificate, and
-//! everybody else by a plain listener, as `User:ANONYMOUS`.
+//! A broker with an authorizer, for authorization tests. The super user authenticates with a client
+//! certificate. All other clients use a plaintext listener, as `User:ANONYMOUS`.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -21,7 +21,7 @@ use tidelog_tests::{Cluster, wait};
 use super::RECOVERY_LIMIT;
 
 const ORDINARY: &str = "ANONYMOUS";
-/// What whoever lacks a right is told.
+/// All authorization errors.
 const DENIALS: [ResponseError; 5] = [
     ResponseError::TopicAuthorizationFailed,
     ResponseError::GroupAuthorizationFailed,
@@ -30,19 +30,19 @@ const DENIALS: [ResponseError; 5] = [
     ResponseError::DelegationTokenAuthorizationFailed,
 ];
 
-/// That the ordinary user may do this to what has that name.
+/// Returns an ACL that allows the ordinary user `operation` on the named resource.
 pub(super) fn allow(operation: Operation, kind: ResourceKind, name: &str) -> Rule {
     Rule::allow(ORDINARY, operation, kind, NamePattern::Literal(name.into()))
 }
 
-/// The same of the cluster as a whole.
+/// Returns an ACL that allows the ordinary user `operation` on the cluster.
 pub(super) fn allow_to_cluster(operation: Operation) -> Rule {
     Rule::allow_to_cluster(ORDINARY, operation)
 }
 
 type Ask = Box<dyn Fn(SocketAddr) -> LocalBoxFuture<'static, Result<i16>>>;
 
-/// A request that one right decides about.
+/// A request whose authorization depends on one ACL.
 pub(super) struct Row {
     api: String,
     has: Vec<Rule>,
@@ -52,8 +52,8 @@ pub(super) struct Row {
 }
 
 impl Row {
-    /// Without the right that it `lacks`, the answer to `request` has the error `denied` at its
-    /// `place`.
+    /// Without the `required` ACL, the response to `request` has the error `denied`, which
+    /// `error_code` extracts.
     pub(super) fn new<R>(
         (request, version): (R, i16),
         lacks: Rule,
@@ -81,7 +81,7 @@ impl Row {
         }
     }
 
-    /// Rights that it takes beside the one that it lacks.
+    /// Sets the other ACLs that the request needs.
     pub(super) fn having<const N: usize>(mut self, rules: [Rule; N]) -> Row {
         self.has = rules.into();
         self
@@ -94,9 +94,9 @@ pub(super) struct Secured {
     pub(super) root: Admin,
 }
 
-/// Gives the broker a second listener at its next start, for whoever has a certificate.
+/// Adds a mutual TLS listener, which takes effect at the broker's next start.
 fn add_listener(broker: &Broker, authority: &Authority) -> Result<SocketAddr> {
-    // Nobody else listens at that port there.
+    // The broker's peer port is unused on this second loopback address.
     let encrypted = SocketAddr::from(([127, 0, 0, 2], broker.peer.port()));
     let keystore = broker.config_path.with_extension("pem");
     fs::write(&keystore, authority.certify("broker")?.keystore())?;
@@ -119,7 +119,7 @@ fn add_listener(broker: &Broker, authority: &Authority) -> Result<SocketAddr> {
 }
 
 impl Secured {
-    /// One broker without any rules yet.
+    /// Starts one broker without any ACLs.
     pub(super) async fn start() -> Result<Secured> {
         let settings = [
             (
@@ -150,20 +150,24 @@ impl Secured {
         Ok(Secured { cluster, root })
     }
 
-    /// Where the ordinary user comes in.
+    /// Address of the plaintext listener, which the ordinary user connects to.
     pub(super) fn open(&self) -> SocketAddr {
         self.cluster.broker(1).kafka
     }
 
-    /// Takes rules away again.
+    /// Deletes the given ACLs.
     pub(super) async fn withdraw(&self, rules: &[Rule]) -> Result<()> {
         let filters: Vec<_> = rules.iter().map(RuleFilter::from).collect();
         let gone = self.root.delete_rules(&filters).await?;
-        ensure!(gone.len() == rules.len(), "{gone:?} of {rules:?}");
+        ensure!(
+            gone.len() == rules.len(),
+            "deleted {gone:?}, expected {rules:?}"
+        );
         Ok(())
     }
 
-    /// Each request is refused, then allowed by the right that it lacked, and refused again.
+    /// Checks that each request is denied, allowed once its required ACL exists, and denied again
+    /// after that ACL is deleted.
     pub(super) async fn decides(&self, rows: Vec<Row>) -> Result<()> {
         for row in rows {
             self.root.create_rules(&row.has).await?;
@@ -178,10 +182,13 @@ impl Secured {
         Ok(())
     }
 
-    /// Rules count a moment after they are made.
+    /// Polls for the expected decision, because ACL changes take effect asynchronously.
     async fn denies(&self, row: &Row, denies: bool) -> Result<()> {
-        let outcome = if denies { "refused" } else { "allowed" };
-        let what = format!("{} {outcome} by whether {}", row.api, row.lacks);
+        let outcome = if denies { "denied" } else { "allowed" };
+        let what = format!(
+            "{} is {outcome} depending on the ACL {}",
+            row.api, row.lacks
+        );
         wait::until(&what, RECOVERY_LIMIT, async || {
             let told = (row.ask)(self.open()).await?;
             let is_denial = DENIALS.iter().any(|denial| denial.code() == told);
@@ -189,18 +196,21 @@ impl Secured {
                 true => told == row.denied.code(),
                 false => !is_denial,
             };
-            ensure!(is_it, "it says {told}");
+            ensure!(is_it, "error code is {told}");
             Ok(Some(()))
         })
         .await
     }
 }
 
-/// Both calls are in systemd's group `@resources`. The last line that names a call decides.
+/// Both system calls are in systemd's `@resources` set. The last line that names a call takes
+/// precedence.
 #[test]
 fn the_systemd_unit_allows_the_resource_calls_of_a_broker() {
     let unit = include_str!("../../../deploy/systemd/tidelog.service");
-    let (_, later) = unit.split_once("@resources").expect("a denied group");
+    let (_, later) = unit
+        .split_once("@resources")
+        .expect("the unit must deny @resources");
     let filters = later
         .lines()
         .filter_map(|l| l.strip_prefix("SystemCallFilter="));

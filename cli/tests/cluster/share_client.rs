@@ -17,15 +17,15 @@ const TOPIC: &str = "jobs";
 const GROUP: &str = "workers";
 const PARTITIONS: i32 = 6;
 const JOBS: usize = 600;
-/// Handlers of each member. Each waits for what becomes of its job, so that many keep the test short
-/// where brokers are slow.
+/// Handlers per member. Each handler waits for its acknowledgement to complete, so many handlers
+/// keep the test short on slow brokers.
 const HANDLERS: usize = 32;
 
-/// What two members have done, by value.
+/// The jobs that the two members have processed, by record value.
 #[derive(Default)]
 struct Diary {
     handled: BTreeMap<usize, u32>,
-    /// Those whose acknowledgement was answered.
+    /// Jobs whose acknowledgement the broker confirmed.
     acknowledged: BTreeSet<usize>,
     given_back: BTreeSet<usize>,
     again: Vec<usize>,
@@ -55,7 +55,8 @@ async fn handle(consumer: Arc<ShareConsumer>, diary: Shared) -> Result<()> {
                 diary.again.push(number);
             }
         }
-        // Others may have been handed out before, in an answer that was lost with the broker.
+        // Some jobs skip this branch, because their first delivery was in a response lost with the
+        // broker.
         if number % 10 == 3 && job.deliveries() == 1 {
             open().given_back.insert(number);
             job.retry();
@@ -63,7 +64,7 @@ async fn handle(consumer: Arc<ShareConsumer>, diary: Shared) -> Result<()> {
         }
         match job.ack().await {
             Ok(()) => drop(open().acknowledged.insert(number)),
-            // It comes again.
+            // The job will be redelivered.
             Err(Error::LockLost { .. }) => {}
             Err(error) => return Err(error.into()),
         }
@@ -121,9 +122,10 @@ async fn each_job_is_done_although_a_broker_is_killed() -> Result<()> {
     .await?;
     let leader = topics::leader_of(&cluster, TOPIC, 0).await?;
     cluster.broker_mut(leader).kill()?;
-    // Some answers were lost with the broker: whether those jobs come again only the others know.
+    // Some acknowledgement responses were lost with the broker, so only the surviving brokers know
+    // whether those jobs will be redelivered.
     let admin = Admin::new(client(&bootstrap)).await?;
-    // Six new leaders, and the locks of what was on its way: much for a busy machine.
+    // Allow for six leader elections and the lock timeouts of in-flight jobs on a busy machine.
     wait::until("all jobs are done", 3 * RECOVERY_LIMIT, async || {
         let partitions = admin.share_group_progress(GROUP).await?;
         let done = partitions
@@ -142,21 +144,21 @@ async fn each_job_is_done_although_a_broker_is_killed() -> Result<()> {
     let diary = diary.lock().unwrap_or_else(PoisonError::into_inner);
     ensure!(
         diary.again.is_empty(),
-        "acknowledged before: {:?}",
+        "redelivered after acknowledgement: {:?}",
         diary.again
     );
     ensure!(diary.handled.keys().copied().eq(0..JOBS));
-    ensure!(!diary.given_back.is_empty(), "the test tries nothing again");
+    ensure!(!diary.given_back.is_empty(), "the test released no job");
     for number in &diary.given_back {
         ensure!(
             diary.handled[number] >= 2,
-            "{number} was given back, and did not come again"
+            "job {number} was released but not redelivered"
         );
     }
     Ok(())
 }
 
-/// What one worker leaves when it stops, the next one does.
+/// The next worker processes the jobs that a stopped worker leaves.
 #[tokio::test(flavor = "multi_thread")]
 async fn workers_that_come_and_go_leave_no_job_undone() -> Result<()> {
     let cluster = start().await?;

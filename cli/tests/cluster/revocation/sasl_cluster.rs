@@ -19,7 +19,7 @@ use crate::RECOVERY_LIMIT;
 
 /// The super user.
 pub const ADMIN: &str = "admin";
-/// The first password of every user.
+/// The initial password of every user.
 pub const PASSWORD: &str = "secret";
 pub const HASH: ScramHash = ScramHash::Sha256;
 
@@ -49,7 +49,7 @@ pub struct SaslCluster {
 }
 
 impl SaslCluster {
-    /// `settings` are names with TOML values, and replace the defaults.
+    /// Starts the cluster. `settings` are pairs of name and TOML value that override the defaults.
     pub async fn start(brokers: i32, settings: &[(&str, &str)]) -> Result<SaslCluster> {
         let is_default = |name: &str| settings.iter().all(|(set, _)| *set != name);
         let defaults = SETTINGS.iter().filter(|(name, _)| is_default(name));
@@ -90,7 +90,11 @@ impl SaslCluster {
         let topic = MetadataRequestTopic::default().with_name(Some(topic_name(name)));
         let request = MetadataRequest::default().with_topics(Some(vec![topic]));
         let response = self.connect(ADMIN).await?.call(&request, 12).await?;
-        Ok(response.topics.first().context("a topic")?.topic_id)
+        Ok(response
+            .topics
+            .first()
+            .context("no topic in the response")?
+            .topic_id)
     }
 
     /// Waits until the coordinators of groups and transactions exist.
@@ -118,7 +122,7 @@ impl SaslCluster {
         Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
 
-    /// Waits until the log of broker 1 has `text` at least so many `times`.
+    /// Waits until `text` occurs at least `times` times in the log of broker 1.
     pub async fn wait_for_log(&self, text: &str, times: usize) -> Result<()> {
         wait::until(text, RECOVERY_LIMIT, async || {
             Ok((self.log()?.matches(text).count() >= times).then_some(()))

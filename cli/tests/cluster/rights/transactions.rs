@@ -1,4 +1,4 @@
-//! Rights to transactions, and to be an idempotent producer.
+//! Authorization of transactional and idempotent producers.
 
 use anyhow::Result;
 use kafka_protocol::error::ResponseError;
@@ -39,7 +39,8 @@ fn init(id: Option<TransactionalId>) -> InitProducerIdRequest {
         .with_transaction_timeout_ms(60_000)
 }
 
-/// Has a broker coordinate the transactional id: who is allowed something would wait for one.
+/// Starts the coordinator of the transactional ID, which authorized requests would otherwise wait
+/// for.
 pub(super) async fn coordinate(secured: &Secured) -> Result<()> {
     let write = [transaction(Write)];
     secured.root.create_rules(&write).await?;
@@ -49,7 +50,7 @@ pub(super) async fn coordinate(secured: &Secured) -> Result<()> {
         .with_coordinator_keys(vec![text(TRANSACTION)]);
     let request = init(Some(transactional_id()));
     wait::until("a coordinator", RECOVERY_LIMIT, async || {
-        // Nobody coordinates anything before somebody looks for it.
+        // No coordinator exists before the first FindCoordinator request.
         wire.call(&find, 4).await?;
         let told = wire.call(&request, 4).await?.error_code;
         Ok((told == 0).then_some(()))
