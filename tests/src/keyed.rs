@@ -1,5 +1,5 @@
-//! Records with keys: written one batch at a time until acknowledged, and read back batch by batch,
-//! so that what compaction leaves can be told exactly.
+//! Writes keyed records one batch at a time until each is acknowledged, and reads them back batch
+//! by batch, so that tests can check exactly what compaction retains.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,13 +21,13 @@ use crate::{topics, wait};
 /// Longer than any recovery.
 const WRITE_LIMIT: Duration = Duration::from_secs(60);
 
-/// A key and its value; `None` deletes it.
+/// A key and its value. `None` is a tombstone.
 pub type Update = (u32, Option<Vec<u8>>);
 
-/// One batch of updates.
+/// Encodes one batch of updates.
 ///
 /// # Errors
-/// When there is none.
+/// Fails if `updates` is empty.
 pub fn batch(updates: &[Update], timestamp: i64) -> Result<Bytes> {
     let records: Vec<Record> = (0_i32..)
         .zip(updates)
@@ -56,11 +56,12 @@ pub fn batch(updates: &[Update], timestamp: i64) -> Result<Bytes> {
     Ok(encoded.freeze())
 }
 
-/// Writes to one partition through whoever leads it, each batch until it is acknowledged.
+/// Writes to one partition through its current leader, retrying each batch until it is
+/// acknowledged.
 pub struct Writer {
     topic: String,
     wire: Option<Wire>,
-    /// What each key should have: nobody else writes.
+    /// The expected value of each key, given that this is the only writer.
     pub model: BTreeMap<u32, Vec<u8>>,
     pub written_bytes: u64,
     /// The offset after the last acknowledged record.
@@ -79,10 +80,11 @@ impl Writer {
         }
     }
 
-    /// Writes one batch. It may be written twice when a leader dies, which changes no key's value.
+    /// Writes one batch. A leader crash may duplicate the batch, which does not change any key's
+    /// value.
     ///
     /// # Errors
-    /// When no leader takes it within a minute.
+    /// Fails if no leader accepts the batch within a minute.
     pub async fn write(
         &mut self,
         cluster: &Cluster,
@@ -114,7 +116,7 @@ impl Writer {
             let leader = topics::leader_of(cluster, &self.topic, 0).await?;
             self.wire = Some(Wire::connect(cluster.broker(leader).kafka).await?);
         }
-        // Forgotten unless it is answered as it should be.
+        // The connection is dropped unless the request succeeds.
         let mut wire = self.wire.take().context("a connection")?;
         let told = produce(&mut wire, &self.topic, 0, batch.clone()).await?;
         ensure!(told.error_code == 0, "error {}", told.error_code);
@@ -123,20 +125,20 @@ impl Writer {
     }
 }
 
-/// What one broker's replica holds.
+/// The contents of one broker's replica.
 #[derive(Debug, Default)]
 pub struct Replica {
-    /// By offset.
+    /// The records by offset.
     pub records: BTreeMap<i64, Update>,
-    /// Batches without any record.
+    /// The number of batches without records.
     pub empty_batches: usize,
 }
 
 impl Replica {
-    /// Reads partition 0 whole from one broker, whether it leads or not.
+    /// Reads all of partition 0 from one broker, leader or follower.
     ///
     /// # Errors
-    /// When it answers an error, or batches that do not follow each other.
+    /// Fails if the broker returns an error or batches that are out of order.
     pub async fn read(broker: &Broker, topic: &str, from: i64) -> Result<Self> {
         let end = end_offset(broker.kafka, topic, 0).await?;
         let mut wire = Wire::connect(broker.kafka).await?;
@@ -151,7 +153,10 @@ impl Replica {
             );
             let before = next;
             next = replica.take(data.records.unwrap_or_default(), next)?;
-            ensure!(next > before, "nothing at offset {next}, the end is {end}");
+            ensure!(
+                next > before,
+                "no records at offset {next}, but the end offset is {end}"
+            );
         }
         Ok(replica)
     }
@@ -159,7 +164,7 @@ impl Replica {
     fn take(&mut self, mut bytes: Bytes, mut next: i64) -> Result<i64> {
         while !bytes.is_empty() {
             let field = |at: usize| -> Result<i32> {
-                let field = bytes.get(at..at + 4).context("a cut header")?;
+                let field = bytes.get(at..at + 4).context("truncated batch header")?;
                 Ok(i32::from_be_bytes(field.try_into()?))
             };
             let base = i64::from_be_bytes(bytes[..8].try_into()?);

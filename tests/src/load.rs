@@ -1,4 +1,4 @@
-//! An idempotent producer that writes on through faults, and the history of what it was told.
+//! An idempotent producer that keeps writing through faults and records the results in a history.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -13,10 +13,10 @@ use tokio::task::JoinSet;
 
 use crate::wait;
 
-/// Records a partition has in flight; more than one batch, so that retries could reorder them.
+/// Records in flight per partition. They span several batches, so that retries could reorder them.
 const IN_FLIGHT: usize = 32;
 
-/// A producer gives up a record only after this: longer than any fault of a test.
+/// The producer's delivery timeout, longer than any fault in a test.
 const DELIVERY_LIMIT: Duration = Duration::from_secs(120);
 
 /// One acknowledgement.
@@ -40,14 +40,14 @@ struct Told {
     errors: Vec<String>,
 }
 
-/// What a load was told when it ended.
+/// The results of a finished load.
 pub struct Written {
-    /// Sends as acknowledged; one process a partition.
+    /// The acknowledged sends, with one history process per partition.
     pub history: History,
     pub acks: Vec<Ack>,
 }
 
-/// A running load: one writer a partition, all through one producer.
+/// A running load: one writer per partition, all sharing one producer.
 pub struct Load {
     shared: Arc<Shared>,
     writers: JoinSet<Result<()>>,
@@ -59,18 +59,18 @@ pub fn key_of(topic: &str, partition: i32) -> String {
     format!("{topic}-{partition}")
 }
 
-/// A client of the cluster that looks for new leaders quickly.
+/// Connects a client that discovers new leaders quickly.
 ///
 /// # Errors
-/// When no broker can be reached.
+/// Fails if no broker is reachable.
 pub async fn connect(bootstrap: &str) -> Result<Kafka> {
     connect_with(bootstrap, Duration::from_secs(5)).await
 }
 
-/// A client that gives each request so long.
+/// Connects a client whose request timeout is `limit`.
 ///
 /// # Errors
-/// When no broker can be reached.
+/// Fails if no broker is reachable.
 pub async fn connect_with(bootstrap: &str, limit: Duration) -> Result<Kafka> {
     let builder = Kafka::builder(bootstrap.to_owned())
         .client_id("tidelog-tests")
@@ -79,10 +79,10 @@ pub async fn connect_with(bootstrap: &str, limit: Duration) -> Result<Kafka> {
     builder.connect().await.context("connect")
 }
 
-/// An idempotent producer with every acknowledgement that there is.
+/// Creates an idempotent producer with `acks=all`.
 ///
 /// # Errors
-/// When the client refuses its settings.
+/// Fails if the client rejects the settings.
 pub async fn producer(kafka: &Kafka) -> Result<Producer> {
     let builder = kafka
         .producer()
@@ -96,18 +96,18 @@ pub async fn producer(kafka: &Kafka) -> Result<Producer> {
 }
 
 impl Load {
-    /// Begins to write to partitions `[0, partitions)` of a topic that exists.
+    /// Starts writing to partitions `[0, partitions)` of an existing topic.
     ///
     /// # Errors
-    /// When no broker can be reached.
+    /// Fails if no broker is reachable.
     pub async fn start(bootstrap: &str, topic: &str, partitions: i32) -> Result<Self> {
         Self::start_at(bootstrap, topic, partitions, 0).await
     }
 
-    /// As [`Load::start`], with values that begin at `first`: for a second load on a topic.
+    /// Like [`Load::start`], with values starting at `first`, for a second load on the same topic.
     ///
     /// # Errors
-    /// When no broker can be reached.
+    /// Fails if no broker is reachable.
     pub async fn start_at(
         bootstrap: &str,
         topic: &str,
@@ -131,10 +131,10 @@ impl Load {
         self.shared.acknowledged.load(Ordering::Relaxed)
     }
 
-    /// Waits for `count` more acknowledgements than there are now.
+    /// Waits for `count` more acknowledgements.
     ///
     /// # Errors
-    /// When they do not come within `limit`.
+    /// Fails if they do not arrive within `limit`.
     pub async fn progress(&self, count: u64, limit: Duration) -> Result<()> {
         let wanted = self.acknowledged() + count;
         let what = format!("{count} more acknowledged records");
@@ -144,24 +144,24 @@ impl Load {
         .await
     }
 
-    /// The first acknowledgement of a partition after a moment, if it has come.
+    /// The time of the partition's first acknowledgement after `after`, if there has been one.
     #[must_use]
     pub fn first_ack_after(&self, partition: i32, after: Instant) -> Option<Instant> {
         let told = self
             .shared
             .told
             .lock()
-            .expect("no writer panics while it holds this");
+            .expect("no writer panics while holding the lock");
         told.acks
             .iter()
             .find(|ack| ack.partition == partition && ack.at > after)
             .map(|ack| ack.at)
     }
 
-    /// Ends the load once everything in flight is answered.
+    /// Stops the load and waits for all records in flight.
     ///
     /// # Errors
-    /// When a record was not acknowledged: this producer is to see no error from any fault.
+    /// Fails if a record was not acknowledged: no fault may surface as an error to this producer.
     pub async fn finish(mut self) -> Result<Written> {
         self.shared.stop.store(true, Ordering::Relaxed);
         while let Some(ended) = self.writers.join_next().await {
@@ -171,7 +171,7 @@ impl Load {
             .shared
             .told
             .lock()
-            .expect("no writer panics while it holds this");
+            .expect("no writer panics while holding the lock");
         let told = std::mem::take(&mut *told);
         if !told.errors.is_empty() {
             bail!(
@@ -215,7 +215,7 @@ async fn write(
         let mut told = shared
             .told
             .lock()
-            .expect("no writer panics while it holds this");
+            .expect("no writer panics while holding the lock");
         match answer {
             Ok(metadata) if metadata.is_persisted() => {
                 let offset = metadata.is_success().then_some(metadata.offset);

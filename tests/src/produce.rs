@@ -1,4 +1,4 @@
-//! Produce requests to one chosen broker, answered as they are: no retry hides an error.
+//! Sends Produce requests to one chosen broker without retries, so that no error is hidden.
 
 use anyhow::{Context, Result};
 use bytes::{Bytes, BytesMut};
@@ -12,20 +12,20 @@ use kafka_protocol::records::{
 use crate::read::topic_name;
 use crate::wire::Wire;
 
-/// The last version that names topics by name.
+/// The last version that identifies topics by name.
 pub const PRODUCE_VERSION: i16 = 12;
 
-/// What one produce request was answered.
+/// The result of a Produce request for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Produced {
     pub error_code: i16,
     pub base_offset: i64,
 }
 
-/// One batch of records without keys, from a producer without an id.
+/// Encodes one batch of records without keys, from a non-idempotent producer.
 ///
 /// # Errors
-/// When there is no value.
+/// Fails if `values` is empty.
 pub fn batch(values: impl IntoIterator<Item = Bytes>) -> Result<Bytes> {
     let records: Vec<Record> = (0_i32..)
         .zip(values)
@@ -38,7 +38,7 @@ pub fn batch(values: impl IntoIterator<Item = Bytes>) -> Result<Bytes> {
             producer_epoch: NO_PRODUCER_EPOCH,
             timestamp_type: TimestampType::Creation,
             offset: i64::from(n),
-            // The encoder begins a new batch where this is not in step with the offset.
+            // The encoder starts a new batch wherever the sequence is out of step with the offset.
             sequence: NO_SEQUENCE + n,
             timestamp: 1_700_000_000_000,
             key: None,
@@ -55,13 +55,13 @@ pub fn batch(values: impl IntoIterator<Item = Bytes>) -> Result<Bytes> {
     Ok(encoded.freeze())
 }
 
-/// A request with one batch for one partition, acknowledged by a majority.
+/// An `acks=all` request with one batch for one partition.
 #[must_use]
 pub fn request(topic: &str, partition: i32, batch: Bytes) -> ProduceRequest {
     request_to(topic, &[partition], &batch)
 }
 
-/// The same batch for each of these partitions.
+/// A request with the same batch for each of `partitions`.
 fn request_to(topic: &str, partitions: &[i32], batch: &Bytes) -> ProduceRequest {
     let of = |partition: &i32| {
         PartitionProduceData::default()
@@ -78,10 +78,10 @@ fn request_to(topic: &str, partitions: &[i32], batch: &Bytes) -> ProduceRequest 
         ])
 }
 
-/// Sends one batch to one broker and waits for what it says, which takes it a second at most.
+/// Sends one batch to one broker and waits for the response. The request timeout is one second.
 ///
 /// # Errors
-/// When the connection fails or the answer speaks of no partition.
+/// Fails if the connection fails or the response has no partition.
 pub async fn produce(
     wire: &mut Wire,
     topic: &str,
@@ -89,14 +89,14 @@ pub async fn produce(
     batch: Bytes,
 ) -> Result<Produced> {
     let told = produce_to(wire, topic, &[partition], &batch).await?;
-    let (_, told) = told.first().context("a partition in the answer")?;
+    let (_, told) = told.first().context("a partition in the response")?;
     Ok(*told)
 }
 
-/// As [`produce`], the same batch to several partitions in one request.
+/// Like [`produce`], sending the same batch to several partitions in one request.
 ///
 /// # Errors
-/// When the connection fails or the answer speaks of no topic.
+/// Fails if the connection fails or the response has no topic.
 pub async fn produce_to(
     wire: &mut Wire,
     topic: &str,
@@ -105,7 +105,10 @@ pub async fn produce_to(
 ) -> Result<Vec<(i32, Produced)>> {
     let request = request_to(topic, partitions, batch).with_timeout_ms(1_000);
     let answer = wire.call(&request, PRODUCE_VERSION).await?;
-    let topic = answer.responses.first().context("a topic in the answer")?;
+    let topic = answer
+        .responses
+        .first()
+        .context("a topic in the response")?;
     let of_partitions = topic.partition_responses.iter().map(|p| {
         let told = Produced {
             error_code: p.error_code,

@@ -1,4 +1,4 @@
-//! Reads a partition whole: through a client, or from the replica of one chosen broker.
+//! Reads a whole partition, through a client or from one chosen broker's replica.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -17,26 +17,26 @@ use crate::load::{connect, key_of};
 use crate::wait;
 use crate::wire::Wire;
 
-/// The last version that names topics by name.
+/// The last version that identifies topics by name.
 const FETCH_VERSION: i16 = 12;
 
 const OFFSET_OUT_OF_RANGE: i16 = 1;
-/// A follower's answer: the leader may be further.
+/// Returned by a follower, because the leader's log may be longer.
 const OFFSET_NOT_AVAILABLE: i16 = 78;
 
-/// Everything must be there by then.
+/// The time allowed for reading all records.
 const READ_LIMIT: Duration = Duration::from_secs(60);
 
-/// A topic name as the protocol crate wants it.
+/// Converts a topic name to the protocol crate's type.
 #[must_use]
 pub fn topic_name(topic: &str) -> TopicName {
     TopicName(StrBytes::from_string(topic.to_owned()))
 }
 
-/// One plain fetch from one broker, whether it leads the partition or not.
+/// Sends one sessionless fetch to one broker, leader or follower.
 ///
 /// # Errors
-/// When the connection fails or the answer is another partition's.
+/// Fails if the connection fails or the response lacks the partition.
 pub async fn fetch(
     wire: &mut Wire,
     topic: &str,
@@ -61,16 +61,19 @@ pub async fn fetch(
         ]);
     let mut answer = wire.call(&request, FETCH_VERSION).await?;
     if answer.error_code != 0 {
-        bail!("fetch was answered error {}", answer.error_code);
+        bail!("fetch failed with error {}", answer.error_code);
     }
-    let mut topic = answer.responses.pop().context("a topic in the answer")?;
-    topic.partitions.pop().context("a partition in the answer")
+    let mut topic = answer.responses.pop().context("a topic in the response")?;
+    topic
+        .partitions
+        .pop()
+        .context("a partition in the response")
 }
 
-/// The high watermark of a partition as one broker has it.
+/// The high watermark of a partition on one broker.
 ///
 /// # Errors
-/// When it does not answer, or has no such partition yet.
+/// Fails if the broker does not respond or does not have the partition yet.
 pub async fn end_offset(broker: SocketAddr, topic: &str, partition: i32) -> Result<i64> {
     let (error, end) = past_the_end(broker, topic, partition).await?;
     let is_there = matches!(error, OFFSET_OUT_OF_RANGE | OFFSET_NOT_AVAILABLE);
@@ -78,33 +81,33 @@ pub async fn end_offset(broker: SocketAddr, topic: &str, partition: i32) -> Resu
     Ok(end)
 }
 
-/// The same of a leader: a follower may not know yet what is committed.
+/// The high watermark on the leader. A follower's may lag behind the commit point.
 ///
 /// # Errors
-/// When the broker does not answer, or does not lead the partition.
+/// Fails if the broker does not respond or does not lead the partition.
 pub async fn leaders_end_offset(broker: SocketAddr, topic: &str, partition: i32) -> Result<i64> {
     let (error, end) = past_the_end(broker, topic, partition).await?;
     ensure!(error == OFFSET_OUT_OF_RANGE, "error {error}");
     Ok(end)
 }
 
-/// The error of a fetch past every end, and the high watermark that comes with it.
+/// Fetches beyond any possible end offset, and returns the error code and the high watermark.
 async fn past_the_end(broker: SocketAddr, topic: &str, partition: i32) -> Result<(i16, i64)> {
     let mut wire = Wire::connect(broker).await?;
     let data = fetch(&mut wire, topic, partition, i64::MAX).await?;
     Ok((data.error_code, data.high_watermark))
 }
 
-/// The number a value begins with; what follows a space is padding.
+/// Parses the number at the start of a value. Anything after a space is padding.
 fn number(value: &[u8]) -> Result<u64> {
     let digits = value.split(|byte| *byte == b' ').next();
     Ok(std::str::from_utf8(digits.unwrap_or_default())?.parse()?)
 }
 
-/// As [`read_replica`], but ends at the first thing that is wrong.
+/// Like [`read_replica`], but fails at the first error.
 ///
 /// # Errors
-/// When a fetch fails or what it brings does not decode.
+/// Fails if a fetch fails or its records cannot be decoded.
 pub async fn read_replica_once(
     broker: SocketAddr,
     topic: &str,
@@ -122,7 +125,7 @@ pub async fn read_replica_once(
     Ok(records)
 }
 
-/// Reads what one fetch brings; the next offset, or `None` when it brings nothing.
+/// Reads the records of one fetch. Returns the next offset, or `None` if the fetch was empty.
 async fn read_some(
     wire: &mut Wire,
     topic: &str,
@@ -148,11 +151,11 @@ async fn read_some(
     Ok(Some(next))
 }
 
-/// Every record of one partition below `end`, as the broker at that address stores it, with its
-/// value as a number.
+/// Reads every record of one partition below `end` from the replica on `broker`, with its value as
+/// a number.
 ///
 /// # Errors
-/// When they are not all there within a minute.
+/// Fails if the records are not all available within a minute.
 pub async fn read_replica(
     broker: SocketAddr,
     topic: &str,
@@ -181,11 +184,11 @@ pub async fn read_replica(
     Ok(records)
 }
 
-/// Adds to a history what every broker holds of a topic, each read by itself up to the end offset
-/// that a client sees, and what the client reads.
+/// Adds to `history` the records that a client reads from a topic, and those of each broker's
+/// replica up to the same end offset.
 ///
 /// # Errors
-/// When a broker does not serve everything within a minute.
+/// Fails if a broker does not serve all records within a minute.
 pub async fn read_everywhere(
     cluster: &Cluster,
     topic: &str,
@@ -211,10 +214,11 @@ pub async fn read_everywhere(
     Ok(())
 }
 
-/// Every record of partitions `[0, partitions)` below the end offsets at the time of the call.
+/// Reads every record of partitions `[0, partitions)` below their end offsets at the time of the
+/// call.
 ///
 /// # Errors
-/// When they are not all read within a minute.
+/// Fails if the records are not all read within a minute.
 pub async fn read_by_client(
     bootstrap: &str,
     topic: &str,
@@ -229,7 +233,7 @@ pub async fn read_by_client(
         .await?;
     let mut ends = Vec::new();
     for partition in 0..partitions {
-        // This client asks once, also where the leader it knows has just handed over.
+        // This client does not retry, even if the leader it knows has just transferred leadership.
         let watermarks = wait::until("the end of a partition", READ_LIMIT, async || {
             Ok(Some(consumer.fetch_watermarks(topic, partition).await?))
         });

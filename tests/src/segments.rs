@@ -1,4 +1,4 @@
-//! The segment files of one partition, batch by batch, as they lie on a broker's disk.
+//! Reads the segment files of one partition from a broker's disk, batch by batch.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,10 +8,11 @@ use bytes::Bytes;
 
 use crate::broker::Broker;
 
-/// Bytes of a batch before its length counts: base offset and the length itself.
+/// The bytes of a batch that its length field does not count: the base offset and the length
+/// itself.
 const LENGTH_END: usize = 12;
 
-/// The folder of a partition on a broker.
+/// The directory of a partition on a broker.
 #[must_use]
 pub fn partition_dir(broker: &Broker, topic: &str, partition: i32) -> PathBuf {
     let partitions = broker.data_dir.join("partitions");
@@ -21,7 +22,7 @@ pub fn partition_dir(broker: &Broker, topic: &str, partition: i32) -> PathBuf {
 /// The segments' `.log` files, oldest first.
 ///
 /// # Errors
-/// When the folder cannot be read.
+/// Fails if the directory cannot be read.
 pub fn files(dir: &Path) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(dir).with_context(|| dir.display().to_string())? {
@@ -41,16 +42,16 @@ pub struct Batches {
     rest: Bytes,
 }
 
-/// Offset of the first batch in a segment's file.
+/// The base offset of a segment file.
 fn base_of(file: &Path) -> Option<i64> {
     file.file_stem()?.to_str()?.parse().ok()
 }
 
 impl Batches {
-    /// Begins at the oldest batch in `dir`.
+    /// Starts at the oldest batch in `dir`.
     ///
     /// # Errors
-    /// When the folder cannot be read.
+    /// Fails if the directory cannot be read.
     pub fn open(dir: &Path) -> Result<Self> {
         Ok(Self {
             files: files(dir)?.into_iter().peekable(),
@@ -58,22 +59,22 @@ impl Batches {
         })
     }
 
-    /// The next batch: base offset and all its bytes.
+    /// Returns the base offset and the bytes of the next batch.
     ///
     /// # Errors
-    /// When a file cannot be read or ends inside a batch.
+    /// Fails if a file cannot be read or ends inside a batch.
     pub fn next_batch(&mut self) -> Result<Option<(i64, Bytes)>> {
         loop {
             let head = self.rest.get(..LENGTH_END).unwrap_or(&[0; LENGTH_END]);
             let (offset, length) = head.split_at(8);
             let length = i32::from_be_bytes(length.try_into()?);
-            // Room that was granted and not written yet is zeros.
+            // Preallocated space that has not been written yet reads as zeros.
             if length > 0 {
                 let size = LENGTH_END + usize::try_from(length)?;
                 ensure!(size <= self.rest.len(), "a segment ends inside a batch");
                 let offset = i64::from_be_bytes(offset.try_into()?);
-                // Until the next checkpoint a segment's file may go on with what was written there
-                // before it was committed, and is no part of the log.
+                // Until the next checkpoint, a segment file may end with speculatively written data
+                // that is not part of the log.
                 let end = self.files.peek().and_then(|next| base_of(next));
                 if end.is_none_or(|end| offset < end) {
                     return Ok(Some((offset, self.rest.split_to(size))));
@@ -89,11 +90,11 @@ impl Batches {
     }
 }
 
-/// Compares what two brokers hold of a partition from its beginning up to the offset `end`; returns
-/// the bytes that both hold, which are the same on both.
+/// Compares two brokers' replicas of a partition from the start up to offset `end`. Returns the
+/// number of identical bytes that both have.
 ///
 /// # Errors
-/// When a batch differs.
+/// Fails if a batch differs.
 pub fn compare(one: &Broker, other: &Broker, topic: &str, partition: i32, end: i64) -> Result<u64> {
     let mut ours = Batches::open(&partition_dir(one, topic, partition))?;
     let mut theirs = Batches::open(&partition_dir(other, topic, partition))?;

@@ -1,4 +1,4 @@
-//! A small file system that can be filled to the last byte and emptied again.
+//! A small file system that can be filled completely and emptied again.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
@@ -8,16 +8,16 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use tempfile::TempDir;
 
-/// A tmpfs, gone when dropped. Dropped after the brokers that use it.
+/// A tmpfs that is unmounted on drop. Drop it after the brokers that use it.
 pub struct SmallDisk {
     dir: TempDir,
 }
 
 impl SmallDisk {
-    /// Mounts `mebibytes` MiB; `None` where this user may not mount.
+    /// Mounts `mebibytes` MiB. Returns `None` if the current user may not mount.
     ///
     /// # Errors
-    /// When no folder can be made for it.
+    /// Fails if the mount point cannot be created.
     pub fn mount(mebibytes: u32) -> Result<Option<Self>> {
         let dir = TempDir::with_prefix("tidelog-disk-")?;
         let mounted = Command::new("mount")
@@ -40,7 +40,7 @@ impl SmallDisk {
         }
     }
 
-    /// A folder on it for a broker's data.
+    /// A broker data directory on the file system.
     #[must_use]
     pub fn data_dir(&self) -> PathBuf {
         self.dir.path().join("data")
@@ -50,10 +50,10 @@ impl SmallDisk {
         self.dir.path().join("ballast")
     }
 
-    /// Takes all room there is, to the last byte.
+    /// Uses up all free space.
     ///
     /// # Errors
-    /// When writing fails for another reason than a full disk.
+    /// Fails if a write fails for any reason other than a full disk.
     pub fn fill(&self) -> Result<()> {
         let mut file = File::options()
             .create(true)
@@ -72,44 +72,47 @@ impl SmallDisk {
         Ok(())
     }
 
-    /// Takes all room but `left` bytes.
+    /// Uses up all free space except `left` bytes.
     ///
     /// # Errors
-    /// When there is less than that.
+    /// Fails if fewer than `left` bytes are free.
     pub fn fill_but(&self, left: u64) -> Result<()> {
-        let bytes = self.free_bytes()?.checked_sub(left).context("room left")?;
+        let bytes = self
+            .free_bytes()?
+            .checked_sub(left)
+            .context("not enough free space")?;
         let file = File::create(self.ballast())?;
         rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, bytes)?;
         Ok(())
     }
 
-    /// Room there is.
+    /// The free space in bytes.
     ///
     /// # Errors
-    /// When the kernel does not say.
+    /// Fails if `statvfs` fails.
     pub fn free_bytes(&self) -> Result<u64> {
         let stat = rustix::fs::statvfs(self.path())?;
         Ok(stat.f_bavail * stat.f_frsize)
     }
 
-    /// Gives back what [`SmallDisk::fill`] took.
+    /// Releases the space that [`SmallDisk::fill`] used.
     ///
     /// # Errors
-    /// When the file cannot be removed.
+    /// Fails if the file cannot be removed.
     pub fn free(&self) -> Result<()> {
         fs::remove_file(self.ballast()).context("free the small disk")
     }
 
-    /// Changes its size.
+    /// Resizes the file system.
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// Fails if the remount fails.
     pub fn resize(&self, mebibytes: u32) -> Result<()> {
         let resized = Command::new("mount")
             .args(["-o", &format!("remount,size={mebibytes}m")])
             .arg(self.path())
             .status()?;
-        ensure!(resized.success(), "remount ended with {resized}");
+        ensure!(resized.success(), "remount exited with {resized}");
         Ok(())
     }
 
@@ -120,7 +123,8 @@ impl SmallDisk {
 
 impl Drop for SmallDisk {
     fn drop(&mut self) {
-        // Lazily: after a failed test a process may still be going down on it.
+        // Unmount lazily: after a failed test, an exiting process may still be using the file
+        // system.
         let _ = Command::new("umount").arg("-l").arg(self.path()).status();
     }
 }

@@ -1,4 +1,4 @@
-//! Topics and their leaders, for tests.
+//! Creates topics and looks up their leaders.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,7 +22,7 @@ const LEADER_LIMIT: Duration = Duration::from_secs(30);
 /// Creates a topic and waits until every partition has a leader.
 ///
 /// # Errors
-/// When the cluster refuses it or no leader comes up.
+/// Fails if the cluster rejects the topic or a partition gets no leader.
 pub async fn create(cluster: &Cluster, topic: &str, partitions: i32, replicas: i16) -> Result<()> {
     ask_for(
         // Hundreds of partitions take a while on a busy machine.
@@ -38,24 +38,24 @@ pub async fn create(cluster: &Cluster, topic: &str, partitions: i32, replicas: i
     Ok(())
 }
 
-/// Has a topic created; its partitions may have no leaders yet.
+/// Creates a topic without waiting for its partitions to have leaders.
 ///
 /// # Errors
-/// When the cluster refuses it.
+/// Fails if the cluster rejects the topic.
 pub async fn ask_for(kafka: &Kafka, topic: &str, partitions: i32, replicas: i16) -> Result<()> {
     let wanted = NewTopic::new(topic, partitions, replicas)?;
     let mut answers = kafka
         .admin()
         .create_topics([wanted], CreateTopicsOptions::default())
         .await?;
-    answers.remove(topic).context("an answer for the topic")??;
+    answers.remove(topic).context("a result for the topic")??;
     Ok(())
 }
 
-/// Has a topic deleted by one broker.
+/// Deletes a topic through one broker.
 ///
 /// # Errors
-/// When the broker refuses it.
+/// Fails if the broker rejects the request.
 pub async fn delete(cluster: &Cluster, asked: BrokerId, topic: &str) -> Result<()> {
     let request = DeleteTopicsRequest::default()
         .with_topic_names(vec![topic_name(topic)])
@@ -63,14 +63,17 @@ pub async fn delete(cluster: &Cluster, asked: BrokerId, topic: &str) -> Result<(
     let mut wire = Wire::connect(cluster.broker(asked).kafka).await?;
     let answer = wire.call(&request, 5).await?;
     let error = answer.responses[0].error_code;
-    ensure!(error == 0, "broker {asked} deletes {topic}: error {error}");
+    ensure!(
+        error == 0,
+        "broker {asked} failed to delete {topic}: error {error}"
+    );
     Ok(())
 }
 
-/// Metadata of one topic, as one broker tells it.
+/// Fetches the metadata of one topic from one broker.
 ///
 /// # Errors
-/// When it does not answer.
+/// Fails if the broker does not respond.
 pub async fn metadata(
     cluster: &Cluster,
     broker: BrokerId,
@@ -86,10 +89,10 @@ pub async fn metadata(
         .await
 }
 
-/// The leader of each partition, as one broker tells it; partitions without one are left out.
+/// The leader of each partition according to one broker. Partitions without a leader are omitted.
 ///
 /// # Errors
-/// When it does not answer.
+/// Fails if the broker does not respond.
 pub async fn leaders(
     cluster: &Cluster,
     broker: BrokerId,
@@ -103,15 +106,15 @@ pub async fn leaders(
         .collect())
 }
 
-/// The leader of a partition, as a running broker tells it.
+/// The leader of a partition according to any running broker.
 ///
 /// # Errors
-/// When there is none within half a minute.
+/// Fails if there is no leader within 30 seconds.
 pub async fn leader_of(cluster: &Cluster, topic: &str, partition: i32) -> Result<BrokerId> {
     let what = format!("a leader of {topic}-{partition}");
     wait::until(&what, LEADER_LIMIT, async || {
         for broker in cluster.brokers.iter().filter(|broker| broker.is_started()) {
-            // It may have been struck a moment ago: the others know as well.
+            // The broker may just have been killed. The others can respond too.
             let Ok(known) = leaders(cluster, broker.id, topic).await else {
                 continue;
             };

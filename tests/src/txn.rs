@@ -1,4 +1,5 @@
-//! A transactional producer by hand: it does only what it is told, and says what it was answered.
+//! A transactional producer that the test drives request by request, and that returns the broker's
+//! error codes.
 
 use std::time::Duration;
 
@@ -21,7 +22,7 @@ use crate::{Broker, topics, wait};
 const COORDINATOR_LIMIT: Duration = Duration::from_secs(30);
 const TRANSACTION: i8 = 1;
 const TRANSACTIONAL: i16 = 0x10;
-/// The versions of clients that know transaction version 2, and of those before.
+/// The API versions of clients with and without support for transaction version 2.
 const PRODUCE: [i16; 2] = [12, 10];
 const END: [i16; 2] = [5, 3];
 
@@ -33,10 +34,10 @@ fn transactional_id(id: &str) -> TransactionalId {
     TransactionalId(text(id))
 }
 
-/// The living broker that coordinates a transactional id, as the cluster says.
+/// Returns the running broker that FindCoordinator names for a transactional ID.
 ///
 /// # Errors
-/// When there is none in time.
+/// Fails if no coordinator is found in time.
 pub async fn coordinator<'a>(cluster: &'a Cluster, id: &str) -> Result<&'a Broker> {
     let found = wait::until("a transaction coordinator", COORDINATOR_LIMIT, async || {
         for broker in cluster.brokers.iter().filter(|b| b.is_started()) {
@@ -49,7 +50,11 @@ pub async fn coordinator<'a>(cluster: &'a Cluster, id: &str) -> Result<&'a Broke
             let Ok(found) = wire.call(&find, 4).await else {
                 continue;
             };
-            let found = found.coordinators.into_iter().next().context("an answer")?;
+            let found = found
+                .coordinators
+                .into_iter()
+                .next()
+                .context("a coordinator in the response")?;
             let known = cluster.brokers.iter().find(|b| b.id == found.node_id.0);
             if let Some(named) = known.filter(|b| found.error_code == 0 && b.is_started()) {
                 return Ok(Some(named.id));
@@ -61,7 +66,8 @@ pub async fn coordinator<'a>(cluster: &'a Cluster, id: &str) -> Result<&'a Broke
     Ok(cluster.broker(found))
 }
 
-/// Errors that pass while coordinators and leaders move or a transaction is ending.
+/// Whether the error is transient: it occurs while coordinators or leaders move or a transaction is
+/// ending.
 pub(crate) fn is_passing(code: i16) -> bool {
     [
         ResponseError::NotCoordinator,
@@ -77,27 +83,27 @@ pub(crate) fn is_passing(code: i16) -> bool {
     .any(|e| e.code() == code)
 }
 
-/// One transactional id, and the identity it got.
+/// A transactional ID with its producer ID and epoch.
 pub struct TxnProducer {
     pub id: String,
     pub producer_id: i64,
     pub epoch: i16,
-    /// Behaves as clients of before transaction version 2.
+    /// Whether to behave like a client that predates transaction version 2.
     pub old: bool,
     /// Next sequence by topic and partition.
     sequences: std::collections::HashMap<(String, i32), i32>,
 }
 
 impl TxnProducer {
-    /// Gets an identity, waiting for whoever had one before to be fenced.
+    /// Obtains a producer ID and epoch, waiting until any previous producer is fenced.
     ///
     /// # Errors
-    /// When it is refused.
+    /// Fails if the coordinator rejects the request.
     pub async fn init(cluster: &Cluster, id: &str, timeout_ms: i32, old: bool) -> Result<Self> {
         let request = InitProducerIdRequest::default()
             .with_transactional_id(Some(transactional_id(id)))
             .with_transaction_timeout_ms(timeout_ms);
-        let answer = wait::until("an identity", COORDINATOR_LIMIT, async || {
+        let answer = wait::until("a producer ID", COORDINATOR_LIMIT, async || {
             let Ok(mut wire) = Wire::connect(coordinator(cluster, id).await?.kafka).await else {
                 return Ok(None);
             };
@@ -124,14 +130,14 @@ impl TxnProducer {
         transactional_id(&self.id)
     }
 
-    /// The Produce request of a batch of this transaction; the sequence goes on with each call.
+    /// Builds a Produce request for a batch of this transaction. Each call advances the sequence.
     pub fn request(&mut self, topic: &str, partition: i32, values: &[&str]) -> ProduceRequest {
         let values: Vec<&[u8]> = values.iter().map(|v| v.as_bytes()).collect();
         let batch = self.number(topic, partition, Batch::of(&values));
         self.request_of(topic, partition, batch)
     }
 
-    /// Makes it a batch of this transaction; the sequence goes on.
+    /// Encodes `batch` as part of this transaction and advances the sequence.
     fn number(&mut self, topic: &str, partition: i32, batch: Batch) -> Bytes {
         let next = self
             .sequences
@@ -143,7 +149,7 @@ impl TxnProducer {
         batch.encode()
     }
 
-    /// The Produce request of any batch.
+    /// Builds a Produce request for an arbitrary batch.
     #[must_use]
     pub fn request_of(&self, topic: &str, partition: i32, batch: Bytes) -> ProduceRequest {
         let data = PartitionProduceData::default()
@@ -159,17 +165,17 @@ impl TxnProducer {
             .with_topic_data(vec![topic])
     }
 
-    /// The version of its Produce requests.
+    /// The version of this producer's Produce requests.
     #[must_use]
     pub fn produce_version(&self) -> i16 {
         PRODUCE[usize::from(self.old)]
     }
 
-    /// Writes to a partition, until it is taken or refused for good; old clients add it first.
-    /// Error code and base offset.
+    /// Writes to a partition, retrying transient errors. A legacy client first adds the partition
+    /// to the transaction. Returns the error code and base offset.
     ///
     /// # Errors
-    /// When nobody answers in time.
+    /// Fails if there is no final response in time.
     pub async fn produce(
         &mut self,
         cluster: &Cluster,
@@ -182,10 +188,10 @@ impl TxnProducer {
         self.produce_batch(cluster, topic, partition, batch).await
     }
 
-    /// [`TxnProducer::produce`] of any batch of records.
+    /// Like [`TxnProducer::produce`], for an arbitrary batch.
     ///
     /// # Errors
-    /// When nobody answers in time.
+    /// Fails if there is no final response in time.
     pub async fn produce_batch(
         &mut self,
         cluster: &Cluster,
@@ -202,7 +208,7 @@ impl TxnProducer {
         let batch = self.number(topic, partition, batch);
         let request = self.request_of(topic, partition, batch);
         let version = self.produce_version();
-        wait::until("a produce answer", COORDINATOR_LIMIT, async || {
+        wait::until("a Produce response", COORDINATOR_LIMIT, async || {
             let leader = topics::leader_of(cluster, topic, partition).await?;
             let Ok(mut wire) = Wire::connect(cluster.broker(leader).kafka).await else {
                 return Ok(None);
@@ -217,10 +223,10 @@ impl TxnProducer {
         .await
     }
 
-    /// AddPartitionsToTxn as old clients send it; the error code.
+    /// Sends AddPartitionsToTxn as legacy clients do, and returns the error code.
     ///
     /// # Errors
-    /// When nobody answers in time.
+    /// Fails if there is no final response in time.
     pub async fn add(&self, cluster: &Cluster, topic: &str, partition: i32) -> Result<i16> {
         let topics = AddPartitionsToTxnTopic::default()
             .with_name(topic_name(topic))
@@ -248,17 +254,17 @@ impl TxnProducer {
             .with_committed(commit)
     }
 
-    /// The version of its EndTxn requests.
+    /// The version of this producer's EndTxn requests.
     #[must_use]
     pub fn end_version(&self) -> i16 {
         END[usize::from(self.old)]
     }
 
-    /// Commits or aborts, sending again until it is decided; the error code. Takes over the new
-    /// epoch.
+    /// Commits or aborts, retrying transient errors, and adopts the new epoch. Returns the error
+    /// code.
     ///
     /// # Errors
-    /// When nobody answers in time.
+    /// Fails if there is no final response in time.
     pub async fn end(&mut self, cluster: &Cluster, commit: bool) -> Result<i16> {
         let request = self.end_request(commit);
         let version = self.end_version();
@@ -273,7 +279,7 @@ impl TxnProducer {
         Ok(answer.error_code)
     }
 
-    /// Asks the coordinator until it answers with something that lasts.
+    /// Sends a request to the coordinator, retrying transient errors.
     pub(crate) async fn ask<R>(
         &self,
         cluster: &Cluster,
@@ -284,21 +290,26 @@ impl TxnProducer {
     where
         R: kafka_protocol::protocol::Request,
     {
-        wait::until("the coordinator's answer", COORDINATOR_LIMIT, async || {
-            let Ok(mut wire) = Wire::connect(coordinator(cluster, &self.id).await?.kafka).await
-            else {
-                return Ok(None);
-            };
-            let Ok(answer) = wire.call(request, version).await else {
-                return Ok(None);
-            };
-            Ok((!is_passing(code(&answer))).then_some(answer))
-        })
+        wait::until(
+            "the coordinator's response",
+            COORDINATOR_LIMIT,
+            async || {
+                let Ok(mut wire) = Wire::connect(coordinator(cluster, &self.id).await?.kafka).await
+                else {
+                    return Ok(None);
+                };
+                let Ok(answer) = wire.call(request, version).await else {
+                    return Ok(None);
+                };
+                Ok((!is_passing(code(&answer))).then_some(answer))
+            },
+        )
         .await
     }
 }
 
-/// What a `read_committed` reader is given of a partition from its beginning, and up to where.
+/// The values that a `read_committed` consumer reads from the start of a partition, and the
+/// partition's end offsets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Committed {
     pub values: Vec<String>,
@@ -306,11 +317,11 @@ pub struct Committed {
     pub high_watermark: i64,
 }
 
-/// Reads a partition from one broker's replica as a `read_committed` consumer does: skips what the
-/// answer lists as aborted.
+/// Reads a partition from one broker's replica like a `read_committed` consumer, skipping the
+/// transactions that the response lists as aborted.
 ///
 /// # Errors
-/// When the broker does not serve the partition.
+/// Fails if the broker does not serve the partition.
 pub async fn read_committed(broker: &Broker, topic: &str, partition: i32) -> Result<Committed> {
     let mut wire = Wire::connect(broker.kafka).await?;
     let mut read = Committed {
@@ -342,7 +353,10 @@ pub async fn read_committed(broker: &Broker, topic: &str, partition: i32) -> Res
         let before = next;
         take_records(bytes, &mut next, aborted, &mut read.values)?;
         if next == before {
-            bail!("nothing at {next} below {}", data.last_stable_offset);
+            bail!(
+                "no records at offset {next}, below the last stable offset {}",
+                data.last_stable_offset
+            );
         }
     }
 }
@@ -364,8 +378,8 @@ fn fetch_request(topic: &str, partition: i32, offset: i64) -> FetchRequest {
         .with_topics(vec![topic])
 }
 
-/// Adds the values of all committed records; `next` becomes the offset after the last batch, which
-/// may have no records any more where the log is compacted.
+/// Appends the values of all committed records. Sets `next` to the offset after the last batch,
+/// which may be empty in a compacted log.
 fn take_records(
     mut bytes: Bytes,
     next: &mut i64,
@@ -376,7 +390,7 @@ fn take_records(
     let mut aborted = aborted.into_iter().peekable();
     while !bytes.is_empty() {
         let field = |at: usize| -> Result<i32> {
-            let field = bytes.get(at..at + 4).context("a cut header")?;
+            let field = bytes.get(at..at + 4).context("truncated batch header")?;
             Ok(i32::from_be_bytes(field.try_into()?))
         };
         let base = i64::from_be_bytes(bytes[..8].try_into()?);

@@ -18,10 +18,10 @@ use crate::wire::Wire;
 use crate::{group, wait};
 
 const LIMIT: Duration = Duration::from_secs(30);
-/// The version of clients that know transaction version 2, and that of those before.
+/// The API versions of clients with and without support for transaction version 2.
 const COMMIT: [i16; 2] = [5, 3];
 const ADD: i16 = 3;
-/// The first version that can ask for stable offsets.
+/// The first version that can request stable offsets.
 const FETCH: i16 = 7;
 
 fn group_id(group: &str) -> GroupId {
@@ -29,11 +29,11 @@ fn group_id(group: &str) -> GroupId {
 }
 
 impl TxnProducer {
-    /// Makes an offset of a group part of the transaction, until that is done or refused for good;
-    /// the error code. Old clients add the group first.
+    /// Adds a group's offset to the transaction, retrying transient errors, and returns the error
+    /// code. A legacy client first adds the group to the transaction.
     ///
     /// # Errors
-    /// When nobody answers in time.
+    /// Fails if there is no final response in time.
     pub async fn commit_offset(
         &self,
         cluster: &Cluster,
@@ -65,7 +65,7 @@ impl TxnProducer {
             .with_producer_epoch(self.epoch)
             .with_topics(vec![topic]);
         let version = COMMIT[usize::from(self.old)];
-        wait::until("an answer to the offset", LIMIT, async || {
+        wait::until("a TxnOffsetCommit response", LIMIT, async || {
             let coordinator = group::coordinator(cluster, group).await?.kafka;
             let Ok(mut wire) = Wire::connect(coordinator).await else {
                 return Ok(None);
@@ -80,10 +80,11 @@ impl TxnProducer {
     }
 }
 
-/// The offset a group has committed, 0 when there is none, once no open transaction may change it.
+/// Returns the group's committed offset, or 0 if there is none, once no open transaction can change
+/// it.
 ///
 /// # Errors
-/// When nobody tells it in time.
+/// Fails if no stable offset is returned in time.
 pub async fn stable_offset(
     cluster: &Cluster,
     group: &str,

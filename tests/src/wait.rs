@@ -4,13 +4,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 
-/// How often a condition is looked at.
+/// The interval between checks of a condition.
 const POLL_EVERY: Duration = Duration::from_millis(20);
 
-/// Tries `attempt` until it gives `Some`; the last error or emptiness is told when time is up.
+/// Calls `attempt` until it returns `Some`.
 ///
 /// # Errors
-/// When nothing came within `limit`.
+/// Fails after `limit`, with the last error of `attempt`, if any.
 pub async fn until<T>(
     what: &str,
     limit: Duration,
@@ -23,12 +23,14 @@ pub async fn until<T>(
             Ok(Ok(Some(value))) => return Ok(value),
             Ok(Ok(None)) => {}
             Ok(Err(error)) => last_error = Some(error),
-            Err(_) => last_error = Some(anyhow::anyhow!("the attempt itself did not end")),
+            Err(_) => last_error = Some(anyhow::anyhow!("the attempt itself timed out")),
         }
         if began.elapsed() >= limit {
             match last_error {
-                Some(error) => bail!("not within {limit:?}: {what}; last error: {error:#}"),
-                None => bail!("not within {limit:?}: {what}"),
+                Some(error) => {
+                    bail!("timed out after {limit:?} waiting for: {what}; last error: {error:#}")
+                }
+                None => bail!("timed out after {limit:?} waiting for: {what}"),
             }
         }
         tokio::time::sleep(POLL_EVERY).await;

@@ -1,4 +1,5 @@
-//! Kafka frames on a plain socket: what no client would send, and what must be asked of one broker.
+//! Kafka frames on a plain socket, for requests that no client would send or that must go to one
+//! specific broker.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -10,10 +11,10 @@ use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Message, Req
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// No answer of a test is as slow as this.
+/// The response timeout, longer than any response takes in a test.
 const ANSWER_LIMIT: Duration = Duration::from_secs(30);
 
-/// Versions that add nothing to a message are newer than its codec.
+/// The version to encode with. API versions that add no fields may be newer than the codec.
 fn codec_version<M: Message>(version: i16) -> i16 {
     version.min(M::VERSIONS.max)
 }
@@ -25,10 +26,10 @@ pub struct Wire {
 }
 
 impl Wire {
-    /// Connects.
+    /// Connects to a broker.
     ///
     /// # Errors
-    /// When the broker cannot be reached.
+    /// Fails if the broker is unreachable.
     pub async fn connect(broker: SocketAddr) -> Result<Self> {
         let stream = TcpStream::connect(broker)
             .await
@@ -40,18 +41,18 @@ impl Wire {
         })
     }
 
-    /// Sends bytes as they are.
+    /// Sends raw bytes.
     ///
     /// # Errors
-    /// When the connection is closed.
+    /// Fails if the connection is closed.
     pub async fn send_bytes(&mut self, bytes: &[u8]) -> Result<()> {
         Ok(self.stream.write_all(bytes).await?)
     }
 
-    /// Sends `body` with its length before it.
+    /// Sends `body` with a length prefix.
     ///
     /// # Errors
-    /// When the connection is closed.
+    /// Fails if the connection is closed.
     pub async fn send_frame(&mut self, body: &[u8]) -> Result<()> {
         let mut frame = BytesMut::with_capacity(4 + body.len());
         frame.put_i32(body.len().try_into()?);
@@ -59,20 +60,22 @@ impl Wire {
         self.send_bytes(&frame).await
     }
 
-    /// Receives one frame without its length; `None` when the broker closed the connection.
+    /// Receives one frame without its length prefix. Returns `None` if the broker closed the
+    /// connection.
     ///
     /// # Errors
-    /// When nothing comes in time, or half a frame.
+    /// Fails on a timeout or a truncated frame.
     pub async fn receive_frame(&mut self) -> Result<Option<Bytes>> {
         let received = tokio::time::timeout(ANSWER_LIMIT, self.receive_unbounded()).await;
-        received.context("no answer and no close within 30 s")?
+        received.context("the broker neither responded nor closed the connection within 30 s")?
     }
 
     async fn receive_unbounded(&mut self) -> Result<Option<Bytes>> {
         let mut length = [0; 4];
         match self.stream.read_exact(&mut length).await {
             Ok(_) => {}
-            // A close with unread data of ours in its buffer arrives as a reset.
+            // If the broker closes the socket with unread data in its buffer, the close arrives as
+            // a reset.
             Err(error)
                 if matches!(
                     error.kind(),
@@ -88,10 +91,10 @@ impl Wire {
         Ok(Some(body.into()))
     }
 
-    /// Encodes a request with its header, without the length.
+    /// Encodes a request with its header, without the length prefix.
     ///
     /// # Errors
-    /// When the request has no such version or a field does not exist in it.
+    /// Fails if the request has no such version or sets a field that the version lacks.
     pub fn encode<R: Request>(&mut self, request: &R, version: i16) -> Result<(i32, Bytes)> {
         let correlation_id = self.next_correlation_id;
         self.next_correlation_id += 1;
@@ -106,10 +109,10 @@ impl Wire {
         Ok((correlation_id, body.freeze()))
     }
 
-    /// Decodes an answer to a request of type `R`.
+    /// Decodes the response to a request of type `R`.
     ///
     /// # Errors
-    /// When it is none, or its correlation id is another.
+    /// Fails if the response is malformed or has a different correlation ID.
     pub fn decode<R: Request>(
         frame: &mut Bytes,
         version: i16,
@@ -118,28 +121,28 @@ impl Wire {
         let header = ResponseHeader::decode(frame, R::Response::header_version(version))?;
         if header.correlation_id != correlation_id {
             bail!(
-                "answer to {} where {correlation_id} was asked",
+                "the response has correlation ID {}, expected {correlation_id}",
                 header.correlation_id
             );
         }
         let response = R::Response::decode(frame, codec_version::<R::Response>(version))?;
         if frame.has_remaining() {
-            bail!("{} bytes after the answer", frame.remaining());
+            bail!("{} trailing bytes after the response", frame.remaining());
         }
         Ok(response)
     }
 
-    /// One request and its answer.
+    /// Sends one request and returns its response.
     ///
     /// # Errors
-    /// When the connection is closed, or the answer is not one to this request.
+    /// Fails if the connection is closed or the response does not match the request.
     pub async fn call<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response> {
         let (correlation_id, body) = self.encode(request, version)?;
         self.send_frame(&body).await?;
         let mut frame = self
             .receive_frame()
             .await?
-            .context("closed instead of an answer")?;
+            .context("connection closed without a response")?;
         Self::decode::<R>(&mut frame, version, correlation_id)
     }
 }

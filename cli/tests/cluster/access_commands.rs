@@ -1,5 +1,5 @@
-//! `tidelog user`, `acl` and `quota` against a broker that asks rules, and the options by which
-//! people log in.
+//! Tests `tidelog user`, `acl` and `quota` against a broker that enforces ACLs, and the commands'
+//! authentication options.
 
 use std::fs;
 use std::io::Write;
@@ -18,10 +18,10 @@ use tidelog_tests::{Cluster, wait};
 
 use super::RECOVERY_LIMIT;
 
-/// How long a login holds: a client logs in again after 0.85 of it, and at most once a second.
+/// The SASL session lifetime. A client reauthenticates after 85% of it, and at most once a second.
 const SESSION_MS: u64 = 1_400;
 
-/// A broker with two listeners: at one everybody is a super user, at the other people log in.
+/// A broker with two listeners: one where every client is a super user, and one that requires SASL.
 pub(super) struct Doors {
     pub(super) cluster: Cluster,
     pub(super) login: String,
@@ -75,14 +75,17 @@ impl Doors {
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()?;
-        let mut stdin = process.stdin.take().context("its input")?;
-        // A command that fails may not read it.
+        let mut stdin = process
+            .stdin
+            .take()
+            .context("the command's standard input")?;
+        // A failing command may not read its input.
         let _ = stdin.write_all(input.as_bytes());
         drop(stdin);
         Ok(process.wait_with_output()?)
     }
 
-    /// What a super user's command prints that must succeed.
+    /// Runs a command as a super user, expects success and returns its output.
     pub(super) fn root(&self, args: &[&str], input: &str) -> Result<String> {
         let output = self.tidelog(&self.cluster.bootstrap(), args, input)?;
         succeeded(args, output)
@@ -94,12 +97,12 @@ impl Doors {
         lines.map(|line| Ok(serde_json::from_str(line)?)).collect()
     }
 
-    /// What a super user's command says that must fail.
+    /// Runs a command as a super user, expects failure and returns its error output.
     fn root_refused(&self, args: &[&str]) -> Result<String> {
         refused(args, self.tidelog(&self.cluster.bootstrap(), args, "")?)
     }
 
-    /// A command of somebody who logs in.
+    /// Runs a command as an authenticated user.
     pub(super) fn user(
         &self,
         name: &str,
@@ -137,8 +140,8 @@ async fn people_get_passwords_rights_and_quotas() -> Result<()> {
     quotas_are_set_and_taken_back(&doors)
 }
 
-/// Without numbers in its batches a producer writes one twice, or loses it, when a connection ends
-/// under it.
+/// A non-idempotent producer would duplicate or lose a batch if its connection were closed
+/// mid-request.
 async fn sessions_end_unnoticed(doors: &Doors) -> Result<()> {
     doors.root(&["topic", "create", "sessions", "--partitions", "1"], "")?;
     let root = Admin::new(ClientConfig::new(&doors.cluster.bootstrap())).await?;
@@ -214,8 +217,8 @@ async fn a_refusal_names_the_command_that_helps(doors: &Doors) -> Result<()> {
         "acl", "add", "--user", "ann", "--topic", "orders", "--write",
     ];
     doors.root(&write, "")?;
-    // Rules count a moment after they are made.
-    wait::until("the right to write", RECOVERY_LIMIT, async || {
+    // ACLs take effect shortly after they are created.
+    wait::until("write permission", RECOVERY_LIMIT, async || {
         let written = doors.user("ann", "second", &produce, "1\n")?;
         Ok(written.status.success().then_some(()))
     })

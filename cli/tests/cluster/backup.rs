@@ -1,4 +1,4 @@
-//! `tidelog cluster backup` and `restore`: what comes back is what was there.
+//! Tests that `tidelog cluster restore` reproduces what `tidelog cluster backup` saved.
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
@@ -16,7 +16,7 @@ use tidelog_tests::{Cluster, ClusterOptions, dev};
 const PARTITIONS: i32 = 3;
 const TOPICS: [&str; 3] = ["orders", "payments", "old"];
 
-/// Key, value, headers and time of a record.
+/// The key, value, headers and timestamp of a record.
 type Content = (Option<Bytes>, Option<Bytes>, Vec<Header>, i64);
 
 fn run(bootstrap: &str, args: &[&str]) -> Result<Result<String, String>> {
@@ -47,7 +47,7 @@ async fn one_broker() -> Result<Cluster> {
     .await
 }
 
-/// The record of a number: some without a key, without a value, with headers.
+/// Builds record `n`. Some records have no key, some have no value and some have headers.
 fn record(topic: &str, n: i32, at_ms: i64) -> Record {
     let mut record = Record::new(topic, format!("{topic} {n}"))
         .with_partition(n % PARTITIONS)
@@ -68,8 +68,8 @@ fn record(topic: &str, n: i32, at_ms: i64) -> Record {
     record
 }
 
-/// Three topics: one with its broker's times, one with transactions, one that has lost its
-/// beginning.
+/// Creates three topics: one with `LogAppendTime`, one with transactions and one whose oldest
+/// records are deleted.
 async fn fill(bootstrap: &str) -> Result<()> {
     let admin = Admin::new(client(bootstrap)).await?;
     let configs = |topic: &str| match topic {
@@ -92,7 +92,7 @@ async fn fill(bootstrap: &str) -> Result<()> {
         };
         admin.create_topic(&new, false).await?;
     }
-    // A day ago is kept by default, whatever the time zone.
+    // Records from just under a day ago are still retained, in any time zone.
     let at_ms = SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis() as i64 - 86_000_000;
     let producer = Producer::new(client(bootstrap), ProducerConfig::default()).await?;
     for n in 0..300 {
@@ -125,7 +125,7 @@ async fn fill(bootstrap: &str) -> Result<()> {
             .map(|(topic, p, offset)| (TopicPartition::new(*topic, *p), *offset))
             .collect::<BTreeMap<_, _>>()
     };
-    // In a gap, at the end, before the start.
+    // Offsets in a gap, at the end and before the start.
     let billing = [
         ("orders", 0, 17),
         ("payments", 0, 12),
@@ -144,7 +144,7 @@ async fn fill(bootstrap: &str) -> Result<()> {
     Ok(())
 }
 
-/// Committed records of each partition from `from` on.
+/// Reads the committed records of a partition, starting at `from`.
 async fn read(bootstrap: &str, topic: &str, partition: i32, from: i64) -> Result<Vec<Content>> {
     let config = ConsumerConfig::default().with_isolation(Isolation::ReadCommitted);
     let mut consumer = Consumer::new(client(bootstrap), config).await?;
@@ -175,11 +175,11 @@ async fn read(bootstrap: &str, topic: &str, partition: i32, from: i64) -> Result
     }
 }
 
-/// All that must come back.
+/// Everything that a restore must reproduce.
 #[derive(Debug, PartialEq)]
 struct Everything {
     records: BTreeMap<(String, i32), Vec<Content>>,
-    /// What each group reads next, to the end.
+    /// The records that each group has yet to read.
     next: BTreeMap<(String, String, i32), Vec<Content>>,
     configs: BTreeMap<String, String>,
 }
@@ -222,7 +222,8 @@ async fn everything(bootstrap: &str) -> Result<Everything> {
     })
 }
 
-/// Restores a backup with one bit changed, which must be refused naming the file.
+/// Flips one bit of a backup file and checks that the restore fails with an error that names the
+/// file.
 fn damaged(bootstrap: &str, folder: &Path, file: &str) -> Result<()> {
     let path = folder.join(file);
     let good = std::fs::read(&path)?;
@@ -236,7 +237,7 @@ fn damaged(bootstrap: &str, folder: &Path, file: &str) -> Result<()> {
     Ok(())
 }
 
-/// As in a backup of Apache Kafka, which has settings that are unknown here.
+/// Adds a setting that Tidelog does not know, as a backup of Apache Kafka would contain.
 fn add_foreign_setting(folder: &Path) -> Result<()> {
     let path = folder.join("manifest.json");
     let mut manifest: Value = serde_json::from_slice(&std::fs::read(&path)?)?;
@@ -249,7 +250,7 @@ fn add_foreign_setting(folder: &Path) -> Result<()> {
 }
 
 fn text(path: &Path) -> Result<&str> {
-    path.to_str().context("a path that is text")
+    path.to_str().context("a UTF-8 path")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -273,7 +274,7 @@ async fn a_backup_comes_back_whole_or_not_at_all() -> Result<()> {
     let committed = before.records[&("payments".to_owned(), 0)].len();
     ensure!(
         committed > 0 && committed < 34,
-        "{committed} of aborted and committed"
+        "{committed} records: expected only the committed ones"
     );
     ensure!(before.records[&("old".to_owned(), 1)].is_empty());
 
@@ -290,7 +291,7 @@ async fn a_backup_comes_back_whole_or_not_at_all() -> Result<()> {
     done(&bootstrap, &["cluster", "restore", dir])?;
     let after = everything(&bootstrap).await?;
     ensure!(after == before, "{before:#?}\n became\n{after:#?}");
-    // Where nothing was missing, the numbers are the same.
+    // Offsets are preserved in partitions without gaps.
     let admin = Admin::new(client(&bootstrap)).await?;
     let billing = admin.group_offsets("billing").await?;
     let offset = |topic: &str, p| billing[&TopicPartition::new(topic, p)].offset;
@@ -299,7 +300,7 @@ async fn a_backup_comes_back_whole_or_not_at_all() -> Result<()> {
         "{billing:?}"
     );
 
-    // Some topics, into a cluster that has others.
+    // Restores selected topics into a cluster that has other topics.
     let some = folder.with_file_name("some");
     let some = text(&some)?;
     let args = [

@@ -1,4 +1,5 @@
-//! Backups hold users, ACLs, quotas and the progress of queues, in files that only their owner reads.
+//! Backups contain users, ACLs, quotas and the progress of queues, in files that only their owner
+//! can read.
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
@@ -74,7 +75,7 @@ async fn only_a_full_restore_brings_back_users_acls_and_quotas() -> Result<()> {
     let topics = succeeded(&list, target.user("ann", "ann's secret", &list, "")?)?;
     ensure!(topics.contains("orders"), "{topics}");
 
-    // A user who exists keeps the current password.
+    // An existing user keeps the current password.
     run(&target, "topic delete orders")?;
     target.root(&["user", "password", "ann"], "a newer secret")?;
     run(&target, &format!("cluster restore {backup}"))?;

@@ -1,5 +1,5 @@
-//! What no client should send: each gets a clear answer or a closed connection, takes no memory,
-//! and costs nobody else anything.
+//! Invalid input gets a clear error or a closed connection, uses no extra memory and does not
+//! affect other clients.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -22,7 +22,7 @@ use tidelog_tests::{Cluster, ClusterOptions, topics, wait};
 
 use super::RECOVERY_LIMIT;
 
-/// A request of up to this size is read.
+/// The maximum request size.
 const REQUEST_BYTES_MAX: i32 = 2 << 20;
 const CONNECTIONS_MAX: usize = 60;
 
@@ -47,7 +47,7 @@ async fn start_with_idle_limit(idle_limit: Duration) -> Result<Cluster> {
     .await
 }
 
-/// The broker serves others as if nothing had been.
+/// Checks that the broker still serves other clients.
 async fn still_serves(broker: SocketAddr) -> Result<()> {
     let mut wire = Wire::connect(broker).await?;
     wire.call(&MetadataRequest::default().with_topics(None), 9)
@@ -55,13 +55,14 @@ async fn still_serves(broker: SocketAddr) -> Result<()> {
     Ok(())
 }
 
-/// A connection to the leader of the only partition of a new topic, which serves it already.
+/// Creates a topic with one partition and returns a connection to its leader, once the leader is
+/// serving.
 async fn leader_of_new(cluster: &Cluster, topic: &str) -> Result<Wire> {
     topics::create(cluster, topic, 1, 3).await?;
     let leader = topics::leader_of(cluster, topic, 0).await?;
     let mut wire = Wire::connect(cluster.broker(leader).kafka).await?;
     wait::until("the leader serves", RECOVERY_LIMIT, async || {
-        // Refused for what it is, once the broker gets that far.
+        // A serving leader rejects the empty batch as invalid.
         let told = produce(&mut wire, topic, 0, bytes::Bytes::new()).await?;
         Ok((told.error_code != ResponseError::NotLeaderOrFollower.code()).then_some(()))
     })
@@ -69,7 +70,7 @@ async fn leader_of_new(cluster: &Cluster, topic: &str) -> Result<Wire> {
     Ok(wire)
 }
 
-/// A header in the older format: API, version, correlation id 1, no client id.
+/// A non-flexible request header: API key, version, correlation ID 1 and no client ID.
 fn header(api: i16, version: i16) -> Vec<u8> {
     let mut bytes = Vec::new();
     bytes.extend(api.to_be_bytes());
@@ -90,7 +91,7 @@ async fn frames_that_are_none_close_their_connection_only() -> Result<()> {
         .collect();
     let mut frame = |what: &str, body: Vec<u8>| {
         let mut bytes = u32::try_from(body.len())
-            .expect("small")
+            .expect("the body length fits in a u32")
             .to_be_bytes()
             .to_vec();
         bytes.extend(body);
@@ -98,17 +99,14 @@ async fn frames_that_are_none_close_their_connection_only() -> Result<()> {
     };
     frame("an unknown API", [header(9999, 0), vec![0; 8]].concat());
     frame("a negative API", [header(-1, 0), vec![0; 8]].concat());
-    frame(
-        "an API between brokers",
-        [header(4, 0), vec![0; 8]].concat(),
-    );
+    frame("an inter-broker API", [header(4, 0), vec![0; 8]].concat());
     frame("an unknown version", [header(3, 99), vec![0; 8]].concat());
     frame("a negative version", [header(3, -1), vec![0; 8]].concat());
     frame(
-        "a version Kafka 4 has given up",
+        "a version that Kafka 4 removed",
         [header(0, 2), vec![0; 8]].concat(),
     );
-    // Metadata 1 for 2³¹ − 1 topics, in four bytes.
+    // Metadata v1 that claims 2³¹ − 1 topics in a four-byte body.
     frame(
         "an impossible count",
         [header(3, 1), vec![0x7f, 0xff, 0xff, 0xff]].concat(),
@@ -127,7 +125,7 @@ async fn frames_that_are_none_close_their_connection_only() -> Result<()> {
         let mut wire = Wire::connect(broker).await?;
         wire.send_bytes(&bytes).await?;
         let answer = wire.receive_frame().await.with_context(|| what.clone())?;
-        ensure!(answer.is_none(), "{what}: answered {answer:?}");
+        ensure!(answer.is_none(), "{what}: unexpected response {answer:?}");
         still_serves(broker).await.with_context(|| what.clone())?;
     }
     let said = std::fs::read_to_string(&cluster.broker(1).log_path)?;
@@ -229,7 +227,7 @@ async fn producers_with_gaps_and_old_epochs_are_told() -> Result<()> {
     let cases = [
         ("the first", send(1, 0), 0, 0),
         ("the second", send(1, 1), 0, 1),
-        ("a repetition", send(1, 0), 0, 0),
+        ("a duplicate", send(1, 0), 0, 0),
         (
             "a gap",
             send(1, 3),
@@ -243,14 +241,14 @@ async fn producers_with_gaps_and_old_epochs_are_told() -> Result<()> {
             -1,
         ),
         (
-            "a new epoch in the middle",
+            "a new epoch with a non-zero sequence",
             send(2, 5),
             ResponseError::OutOfOrderSequenceNumber.code(),
             -1,
         ),
         ("a new epoch", send(2, 0), 0, 2),
         (
-            "the one before it",
+            "the previous epoch",
             send(1, 2),
             ResponseError::InvalidProducerEpoch.code(),
             -1,
@@ -266,13 +264,13 @@ async fn producers_with_gaps_and_old_epochs_are_told() -> Result<()> {
     Ok(())
 }
 
-/// What creating one topic is answered.
+/// Creates one topic and returns the error code and message.
 async fn create(wire: &mut Wire, topic: CreatableTopic) -> Result<(i16, String)> {
     let request = CreateTopicsRequest::default()
         .with_topics(vec![topic])
         .with_timeout_ms(10_000);
     let answer = wire.call(&request, 5).await?;
-    let told = answer.topics.first().context("an answer for the topic")?;
+    let told = answer.topics.first().context("a result for the topic")?;
     let message = told.error_message.as_ref().map_or("", |m| m.as_str());
     Ok((told.error_code, message.to_owned()))
 }
@@ -355,7 +353,7 @@ async fn impossible_topics_are_refused_with_the_reason() -> Result<()> {
         .call(&MetadataRequest::default().with_topics(None), 9)
         .await?;
     let user = known.topics.iter().filter(|t| !t.is_internal).count();
-    ensure!(user == 0, "something was created: {known:?}");
+    ensure!(user == 0, "a topic was created: {known:?}");
     Ok(())
 }
 
@@ -390,7 +388,7 @@ async fn a_broker_gets_no_more_replicas_than_its_limit() -> Result<()> {
         .with_topics(vec![grown]);
     let told = wire.call(&grow, 3).await?;
     ensure!(told.results[0].error_code == refused, "{told:?}");
-    // By a broker that may not have heard of it yet.
+    // The next request goes to a broker that may not have applied the deletion yet.
     topics::delete(&cluster, 1, "half").await?;
     let (told, message) = create(&mut wire, topic("again", 3)).await?;
     ensure!(told == 0, "{told} {message}");
@@ -438,26 +436,26 @@ async fn offsets_out_of_range_are_told() -> Result<()> {
     Ok(())
 }
 
-/// Clients that connect and say nothing hold what the limits allow them and no more.
+/// Clients that connect and send nothing use no more resources than the limits allow.
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_clients_are_bounded() -> Result<()> {
     // No connection is closed as idle during this test, however long it takes.
     let cluster = start_with_idle_limit(Duration::from_secs(3600)).await?;
     let broker = cluster.broker(1).kafka;
-    // The cluster's own client (its readiness is asked over HTTP) is not counted here.
+    // The harness checks readiness over HTTP, so it has no connection that counts here.
     let mut other = Wire::connect(broker).await?;
     let mut held = Vec::new();
     for _ in 1..CONNECTIONS_MAX {
         held.push(Wire::connect(broker).await?);
     }
     let known = other.call(&MetadataRequest::default(), 9).await;
-    known.context("silent connections hold up others")?;
-    // One more from this address is turned away.
+    known.context("idle connections block other clients")?;
+    // One more connection from this address is rejected.
     let mut refused = Wire::connect(broker).await?;
     let _ = refused.send_frame(&header(18, 0)).await;
     let answer = refused.receive_frame().await;
     ensure!(!matches!(answer, Ok(Some(_))), "{answer:?}");
-    let resident = resident_bytes(cluster.broker(1).pid().context("it runs")?)?;
+    let resident = resident_bytes(cluster.broker(1).pid().context("the broker is running")?)?;
     ensure!(resident < 150 << 20, "{resident} bytes are resident");
     Ok(())
 }
@@ -471,19 +469,19 @@ async fn idle_connections_are_closed_and_free_their_slots() -> Result<()> {
         let frame = wire.receive_frame().await?;
         ensure!(frame.is_none(), "{frame:?}");
     }
-    wait::until("room for another client", RECOVERY_LIMIT, async || {
+    wait::until("a free connection slot", RECOVERY_LIMIT, async || {
         still_serves(broker).await.map(Some)
     })
     .await
 }
 
-/// Connections that send nothing, or only the length of a request.
+/// Opens connections that send nothing, or only a request's length prefix.
 async fn stalled_connections(broker: SocketAddr, count: usize) -> Result<Vec<Wire>> {
     let mut connections = Vec::new();
     for n in 1..=count {
         let mut wire = Wire::connect(broker).await?;
         if n % 2 == 0 {
-            // Announced: 1 MiB each, 30 MiB of a budget of 8.
+            // Each announces 1 MiB: 30 MiB in total against a budget of 8 MiB.
             wire.send_bytes(&(1_i32 << 20).to_be_bytes()).await?;
         }
         connections.push(wire);
