@@ -1,4 +1,4 @@
-//! What a frame from the network can do to the decoder: nothing but be refused.
+//! A malformed frame from the network is rejected without a panic or a large allocation.
 
 use bytes::{BufMut, Bytes};
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeTopicPartitionsRequest};
@@ -15,7 +15,7 @@ thread_local! {
     static ALLOCATED_BYTES: Cell<usize> = const { Cell::new(0) };
 }
 
-/// Counts what each thread asks for.
+/// An allocator that counts the bytes allocated by each thread.
 struct Counting;
 
 // SAFETY: every call goes to the system's allocator unchanged; the counter is a plain thread-local
@@ -36,7 +36,8 @@ unsafe impl GlobalAlloc for Counting {
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
-/// The verdict on a frame, with the bytes behind the request, and the bytes taken to reach it.
+/// Returns the decode result, which is the number of trailing bytes, and the bytes allocated while
+/// decoding.
 fn decode(frame: &[u8]) -> (Result<usize, String>, usize) {
     let frame = Bytes::copy_from_slice(frame);
     let before = ALLOCATED_BYTES.get();
@@ -44,12 +45,14 @@ fn decode(frame: &[u8]) -> (Result<usize, String>, usize) {
     (verdict, ALLOCATED_BYTES.get() - before)
 }
 
-/// Messages of errors, and a constant share of a frame; far below what an unchecked count takes.
+/// Allows for error messages plus a constant factor of the frame size. Far below what an unchecked
+/// count would allocate.
 fn allowed_bytes(frame: &[u8]) -> usize {
     32 * 1024 + 300 * frame.len()
 }
 
-/// How many frames of each API and version are damaged at every byte; `DECODE_SEEDS` for more.
+/// How many frames of each API and version are corrupted at every byte. Set `DECODE_SEEDS` for
+/// more.
 fn seeds() -> u64 {
     let given = std::env::var("DECODE_SEEDS").ok();
     given.and_then(|n| n.parse().ok()).unwrap_or(4)
@@ -68,7 +71,7 @@ impl Random {
     }
 }
 
-/// Writes a valid request by its layout.
+/// Generates a valid request from its layout.
 struct Writer {
     version: i16,
     flexible: bool,
@@ -220,7 +223,7 @@ fn all_versions() -> impl Iterator<Item = (&'static Api, i16)> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(40))]
 
-    /// The layouts are the decoder's: both take all of a request.
+    /// The layouts match the decoder: both consume the whole request.
     #[test]
     fn layouts_agree_with_the_decoder(seed: u64) {
         for (api, version) in all_versions() {
@@ -237,13 +240,13 @@ proptest! {
         }
     }
 
-    /// Damaged requests are decoded or refused; neither takes much memory, and nothing panics.
+    /// Corrupt requests are decoded or rejected without a panic or a large allocation.
     #[test]
     fn damage_takes_little_memory(seed: u64, damage in prop::collection::vec((any::<u16>(), any::<u8>()), 1..4)) {
         for (api, version) in all_versions() {
             let (mut frame, _) = frame(api, version, seed);
             for (at, byte) in &damage {
-                // The first eight bytes choose the request.
+                // The first eight bytes select the API and version, and are left intact.
                 let at = 8 + usize::from(*at) % (frame.len() - 8);
                 frame[at] = *byte;
             }
@@ -271,7 +274,7 @@ proptest! {
     }
 }
 
-/// Every count and length of every request, replaced by the largest ones.
+/// Replaces every count and length of every request with very large values.
 #[test]
 fn enormous_counts_are_refused() {
     for (api, version) in all_versions() {
@@ -298,7 +301,8 @@ fn enormous_counts_are_refused() {
     }
 }
 
-/// Counts that the bytes do hold, but whose elements would take far more memory than they came in.
+/// The counts are consistent with the frame, but the decoded elements would be far larger than
+/// their encoding.
 #[test]
 fn a_frame_of_tiny_elements_is_refused() {
     const ELEMENTS: usize = 1 << 20;
@@ -322,7 +326,7 @@ fn a_frame_of_tiny_elements_is_refused() {
         "{refused:?}"
     );
 
-    // One struct with a million tags of no content: four bytes each.
+    // One struct with a million empty tags: four bytes each.
     let mut tags = vec![0; 6];
     tags.extend([0xff, 0xff, 0x3f]);
     for tag in 0..0x000f_ffff_u32 {
@@ -341,7 +345,7 @@ fn a_frame_of_tiny_elements_is_refused() {
     );
 }
 
-/// A string as long as any may be, and one byte more.
+/// A string of the maximum length, and one that is a byte longer.
 #[test]
 fn strings_are_no_longer_than_their_stored_length_can_say() {
     let request = |length: usize| {

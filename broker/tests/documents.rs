@@ -1,5 +1,5 @@
-//! `docs/protocol.md` and `docs/settings.md` say what the code says. `UPDATE_DOCS=1 cargo test -p
-//! tidelog-broker --test documents` writes them anew.
+//! Checks that `docs/protocol.md` and `docs/settings.md` match the code. `UPDATE_DOCS=1 cargo test
+//! -p tidelog-broker --test documents` regenerates them.
 
 #[path = "documents/definitions.rs"]
 mod definitions;
@@ -11,15 +11,15 @@ use tidelog_broker::config::table::{
 };
 use tidelog_broker::protocols::kafka::api::served;
 
-/// Kafka 4.4's APIs on a broker's listener: key, name, lowest and highest version, which
-/// [`definitions`] checks; and a remark of ours.
+/// The APIs of a Kafka 4.4 broker listener: key, name, lowest and highest version (checked by
+/// [`definitions`]), and a remark on Tidelog's implementation.
 const KAFKA: &[(i16, &str, i16, i16, &str)] = &[
     (
         0,
         "Produce",
         3,
         13,
-        "`acks=1` waits for the majority as `acks=all` does",
+        "`acks=1` waits for a majority, like `acks=all`",
     ),
     (
         1,
@@ -33,7 +33,7 @@ const KAFKA: &[(i16, &str, i16, i16, &str)] = &[
         "ListOffsets",
         1,
         11,
-        "nothing is found by the timestamps of tiered storage",
+        "tiered storage timestamps return no offset",
     ),
     (3, "Metadata", 0, 13, ""),
     (8, "OffsetCommit", 2, 10, ""),
@@ -51,7 +51,7 @@ const KAFKA: &[(i16, &str, i16, i16, &str)] = &[
         "ApiVersions",
         0,
         5,
-        "a version that is not known gets the version 0 answer (KIP-511)",
+        "an unknown version gets the version 0 response (KIP-511)",
     ),
     (19, "CreateTopics", 2, 7, ""),
     (20, "DeleteTopics", 1, 6, ""),
@@ -61,7 +61,7 @@ const KAFKA: &[(i16, &str, i16, i16, &str)] = &[
         "InitProducerId",
         0,
         6,
-        "version 6, of two-phase commit, is not stable in Kafka",
+        "version 6 (two-phase commit) is not stable in Kafka",
     ),
     (23, "OffsetForLeaderEpoch", 2, 4, ""),
     (24, "AddPartitionsToTxn", 0, 5, ""),
@@ -72,12 +72,12 @@ const KAFKA: &[(i16, &str, i16, i16, &str)] = &[
         "WriteTxnMarkers",
         1,
         2,
-        "for tools; the brokers have a channel of their own",
+        "for tools only; brokers use their own protocol",
     ),
     (28, "TxnOffsetCommit", 0, 6, ""),
-    (29, "DescribeAcls", 1, 3, "refused without an authorizer"),
-    (30, "CreateAcls", 1, 3, "refused without an authorizer"),
-    (31, "DeleteAcls", 1, 3, "refused without an authorizer"),
+    (29, "DescribeAcls", 1, 3, "rejected without an authorizer"),
+    (30, "CreateAcls", 1, 3, "rejected without an authorizer"),
+    (31, "DeleteAcls", 1, 3, "rejected without an authorizer"),
     (
         32,
         "DescribeConfigs",
@@ -92,13 +92,19 @@ const KAFKA: &[(i16, &str, i16, i16, &str)] = &[
         2,
         "topics, brokers, groups and client metrics",
     ),
-    (34, "AlterReplicaLogDirs", 1, 2, "a broker has one folder"),
+    (
+        34,
+        "AlterReplicaLogDirs",
+        1,
+        2,
+        "a broker has one log directory",
+    ),
     (
         35,
         "DescribeLogDirs",
         1,
         5,
-        "the folder of a broker that is being emptied is cordoned",
+        "the directory of a broker that is being drained is reported as cordoned",
     ),
     (36, "SaslAuthenticate", 0, 2, ""),
     (37, "CreatePartitions", 0, 3, ""),
@@ -127,7 +133,7 @@ const KAFKA: &[(i16, &str, i16, i16, &str)] = &[
         "DescribeQuorum",
         0,
         2,
-        "any broker asks the leader; log indexes are the offsets",
+        "any broker forwards to the leader; offsets are Raft log indexes",
     ),
     (57, "UpdateFeatures", 0, 2, ""),
     (60, "DescribeCluster", 0, 2, ""),
@@ -148,9 +154,9 @@ const KAFKA: &[(i16, &str, i16, i16, &str)] = &[
         "GetTelemetrySubscriptions",
         0,
         0,
-        "metrics of clients (KIP-714)",
+        "client metrics (KIP-714)",
     ),
-    (72, "PushTelemetry", 0, 0, "they are in `/metrics`"),
+    (72, "PushTelemetry", 0, 0, "exposed on `/metrics`"),
     (
         74,
         "ListConfigResources",
@@ -168,56 +174,56 @@ const KAFKA: &[(i16, &str, i16, i16, &str)] = &[
         "AddRaftVoter",
         0,
         1,
-        "brokers become voters by themselves",
+        "brokers become voters automatically",
     ),
     (
         81,
         "RemoveRaftVoter",
         0,
         0,
-        "brokers become voters by themselves",
+        "brokers become voters automatically",
     ),
     (
         83,
         "InitializeShareGroupState",
         0,
         0,
-        "a group's progress is in the partition's own log",
+        "share group state is stored in the partition's own log",
     ),
     (
         84,
         "ReadShareGroupState",
         0,
         0,
-        "a group's progress is in the partition's own log",
+        "share group state is stored in the partition's own log",
     ),
     (
         85,
         "WriteShareGroupState",
         0,
         1,
-        "a group's progress is in the partition's own log",
+        "share group state is stored in the partition's own log",
     ),
     (
         86,
         "DeleteShareGroupState",
         0,
         0,
-        "a group's progress is in the partition's own log",
+        "share group state is stored in the partition's own log",
     ),
     (
         87,
         "ReadShareGroupStateSummary",
         0,
         1,
-        "a group's progress is in the partition's own log",
+        "share group state is stored in the partition's own log",
     ),
     (
         88,
         "StreamsGroupHeartbeat",
         0,
         1,
-        "the application's own topics are made before the answer",
+        "internal topics are created before the response is sent",
     ),
     (89, "StreamsGroupDescribe", 0, 1, ""),
     (
@@ -225,14 +231,14 @@ const KAFKA: &[(i16, &str, i16, i16, &str)] = &[
         "DescribeShareGroupOffsets",
         0,
         1,
-        "also how long queues are, in a field of our own",
+        "also reports queue lengths, in a Tidelog-specific tagged field",
     ),
     (
         91,
         "AlterShareGroupOffsets",
         0,
         0,
-        "also to hand records out once more, in a field of our own",
+        "can also redeliver records, through a Tidelog-specific tagged field",
     ),
     (92, "DeleteShareGroupOffsets", 0, 0, ""),
     (
@@ -240,7 +246,7 @@ const KAFKA: &[(i16, &str, i16, i16, &str)] = &[
         "StreamsGroupTopologyDescriptionUpdate",
         0,
         0,
-        "descriptions of topologies are not kept",
+        "topology descriptions are not stored",
     ),
     (
         94,
@@ -260,14 +266,15 @@ fn versions(min: i16, max: i16) -> String {
 }
 
 fn protocol() -> String {
-    let mut text = "# Kafka APIs\n\n\
-        What a broker answers on its Kafka listener, beside Apache Kafka 4.4. A broker advertises \
-        these in ApiVersions, the telemetry APIs only with a subscription; the cluster tests send every API in every version. A request in a \
-        version that is not served, or of an API that is not, closes the connection, as in Kafka.\n\n\
-        *Needs* are the rights that Kafka's rules ask for. Tidelog has no rules yet: everybody has them \
-        all.\n\n\
-        | API | Key | Versions here | Kafka 4.4 | Needs | Remark |\n|---|---|---|---|---|---|\n"
-        .to_owned();
+    let mut text =
+        "# Kafka APIs\n\nThe APIs that a broker supports on its Kafka listener, compared with \
+         Apache Kafka 4.4. A broker advertises them in ApiVersions; the telemetry APIs are \
+         advertised only if a subscription exists. The cluster tests send every API in every \
+         version. As in Kafka, a request with an unsupported API or version closes the \
+         connection.\n\n*Needs* lists the ACL permissions that an API requires when \
+         authorization is enabled.\n\n| API | Key | Versions here | Kafka 4.4 | Needs | Remark \
+         |\n|---|---|---|---|---|---|\n"
+            .to_owned();
     for (key, name, min, max, remark) in KAFKA {
         let ours = served::find(*key);
         let needs = ours.map_or(String::new(), |api| {
@@ -293,7 +300,7 @@ fn values(kind: Kind) -> String {
     };
     match kind {
         Kind::Text => "text".to_owned(),
-        Kind::Secret => "text that is never shown".to_owned(),
+        Kind::Secret => "secret text, never shown".to_owned(),
         Kind::Bool => "true, false".to_owned(),
         Kind::Int(min, max) => format!("{} to {}", bound(min), bound(max)),
         Kind::IntOr(other, min, max) => format!("{other}, {} to {}", bound(min), bound(max)),
@@ -302,13 +309,13 @@ fn values(kind: Kind) -> String {
         Kind::Word(words) => words.join(", "),
         Kind::Words(words) => format!("any of {}, or none", words.join(", ")),
         Kind::SomeWords(words) => format!("any of {}", words.join(", ")),
-        Kind::Counts => "IP:COUNT of any, or none".to_owned(),
+        Kind::Counts => "list of IP:COUNT, or none".to_owned(),
         Kind::Listener => "HOST:PORT".to_owned(),
-        Kind::Listeners => "HOST:PORT, or NAME://HOST:PORT of several".to_owned(),
+        Kind::Listeners => "HOST:PORT, or a list of NAME://HOST:PORT".to_owned(),
         Kind::Advertised => "as `listeners`, or none".to_owned(),
-        Kind::List => "words, comma-separated, or none".to_owned(),
-        Kind::Replicas => "PARTITION:BROKER of any, `*`, or none".to_owned(),
-        Kind::Topic => "name of a topic, or none".to_owned(),
+        Kind::List => "comma-separated list, or none".to_owned(),
+        Kind::Replicas => "list of PARTITION:BROKER, `*`, or none".to_owned(),
+        Kind::Topic => "topic name, or none".to_owned(),
         Kind::Beginning => "earliest, latest, by_duration:PnDTnHnMn.nS".to_owned(),
         Kind::Only(_, only, _) => only.to_owned(),
     }
@@ -323,14 +330,14 @@ fn code(text: &str) -> String {
 }
 
 fn settings() -> String {
-    let mut text = "# Settings\n\n\
-        Names are Kafka's where Kafka has the setting. `tidelog config show` prints the values in effect \
-        and where each came from.\n\n\
-        ## Broker\n\n\
-        In the broker's file, as `TIDELOG_` variables (dots become underscores) or with `--set`. Those \
-        marked *at run time* can also be changed by `IncrementalAlterConfigs`, for one broker or all.\n\n\
-        | Setting | Values | Default | At run time | Meaning |\n|---|---|---|---|---|\n"
-        .to_owned();
+    let mut text =
+        "# Settings\n\nA setting has Kafka's name wherever Kafka has it too. `tidelog config \
+         show` prints the effective values and their sources.\n\n## Broker\n\nSet these in the \
+         broker's configuration file, as `TIDELOG_` environment variables (dots become \
+         underscores) or with `--set`. Those marked *at run time* can also be changed with \
+         `IncrementalAlterConfigs`, for one broker or for all.\n\n| Setting | Values | Default \
+         | At run time | Meaning |\n|---|---|---|---|---|\n"
+            .to_owned();
     for setting in BROKER {
         let dynamic = match setting.scope {
             Scope::Static => "",
@@ -345,19 +352,21 @@ fn settings() -> String {
             setting.doc
         );
     }
-    text += "\n## Topic\n\n\
-        Given when a topic is created or altered; where there is a broker setting, it gives the default.\n\n\
-        | Setting | Values | Default | Broker setting | Meaning |\n|---|---|---|---|---|\n";
+    text += "\n## Topic\n\nSet these when you create or alter a topic. If a broker setting is \
+         listed, it provides the default.\n\n| Setting | Values | Default | Broker setting | \
+         Meaning |\n|---|---|---|---|---|\n";
     layered(&mut text, TOPIC);
-    text += "\n## Group\n\n\
-        Of consumer groups (KIP-848) and streams groups (KIP-1071): set by `IncrementalAlterConfigs` on a resource of type \
-        GROUP, whether or not the group exists yet. Values have to lie within the broker's bounds.\n\n\
-        | Setting | Values | Default | Broker setting | Meaning |\n|---|---|---|---|---|\n";
+    text += "\n## Group\n\nSettings of consumer groups (KIP-848), share groups (KIP-932) and \
+         streams groups (KIP-1071). Set them with `IncrementalAlterConfigs` on a resource of \
+         type GROUP, whether or not the group exists yet. Values must be within the broker's \
+         bounds.\n\n| Setting | Values | Default | Broker setting | Meaning \
+         |\n|---|---|---|---|---|\n";
     layered(&mut text, GROUP);
-    text += "\n## Client metrics\n\n\
-        Of [subscriptions to the metrics of clients](operations.md#metrics-of-clients) (KIP-714): set by \
-        `IncrementalAlterConfigs` on a resource of type CLIENT_METRICS with a name of your choice.\n\n\
-        | Setting | Values | Default | Broker setting | Meaning |\n|---|---|---|---|---|\n";
+    text += "\n## Client metrics\n\nSettings of [client metrics \
+         subscriptions](operations.md#metrics-of-clients) (KIP-714). Set them with \
+         `IncrementalAlterConfigs` on a resource of type CLIENT_METRICS with a name of your \
+         choice.\n\n| Setting | Values | Default | Broker setting | Meaning \
+         |\n|---|---|---|---|---|\n";
     layered(&mut text, CLIENT_METRICS);
     text
 }
@@ -394,7 +403,8 @@ fn check(name: &str, expected: &str) {
     let present = std::fs::read_to_string(&path).unwrap_or_default();
     assert!(
         present == expected,
-        "docs/{name} is not what the code says: run UPDATE_DOCS=1 cargo test -p tidelog-broker --test documents"
+        "docs/{name} is out of date: run UPDATE_DOCS=1 cargo test -p tidelog-broker --test \
+         documents"
     );
 }
 

@@ -1,5 +1,5 @@
-//! One broker asks another in a client's name, and gets what that client would; or nothing, where
-//! an audit log is required that cannot be written.
+//! A request that one broker forwards to another on behalf of a client gets the response that the
+//! client would get. It fails if a required audit log cannot be written.
 
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
@@ -24,14 +24,14 @@ use tidelog_replication::host::Host;
 
 const LIMIT: Duration = Duration::from_secs(20);
 
-/// Addresses for two brokers to speak to each other.
+/// Peer addresses for two brokers.
 fn peers() -> Result<[SocketAddr; 2], Box<dyn Error>> {
     let free = [(), ()].map(|()| TcpListener::bind("127.0.0.1:0").and_then(|l| l.local_addr()));
     let [one, two] = free;
     Ok([one?, two?])
 }
 
-/// One of two brokers that ask rules, of which there are none.
+/// Starts one of two brokers, with authorization enabled and no ACLs.
 async fn start(
     folder: &Path,
     (id, peers): (usize, [SocketAddr; 2]),
@@ -90,7 +90,7 @@ async fn a_right_that_the_client_lacks_is_missing_at_the_other_broker() -> Resul
     let (root, ann) = (client("root")?, client("ann")?);
     let deadline = Instant::now() + LIMIT;
     let asked = loop {
-        // The brokers have to find each other first.
+        // Retry until the brokers have found each other.
         let asked = root.ask(cluster, BrokerId(2), (&create, 7), LIMIT).await;
         let code = asked.as_ref().map(|told| told.topics[0].error_code);
         if code == Ok(0) || Instant::now() > deadline {
@@ -100,7 +100,7 @@ async fn a_right_that_the_client_lacks_is_missing_at_the_other_broker() -> Resul
     };
     assert_eq!(asked.map(|told| told.topics[0].error_code), Ok(0));
 
-    // Nobody writes.
+    // A fetch that waits for records that are never produced.
     let partition = FetchPartition::default().with_partition_max_bytes(1);
     let topic = FetchTopic::default()
         .with_topic(name("t"))
@@ -133,21 +133,25 @@ async fn a_right_that_the_client_lacks_is_missing_at_the_other_broker() -> Resul
         assert_eq!(code, Ok(expected), "{}", client.principal);
     }
 
-    // What has no place here is refused by name, and soon.
+    // APIs that cannot be forwarded are rejected promptly, with their name in the error.
     let login = SaslHandshakeRequest::default();
     let refused = ann.ask(cluster, BrokerId(2), (&login, 1), LIMIT).await;
-    let refused = refused.map(drop).expect_err("no login");
+    let refused = refused
+        .map(drop)
+        .expect_err("authentication cannot be forwarded");
     assert!(refused.message.contains("SaslHandshake"), "{refused:?}");
     let token = CreateDelegationTokenRequest::default();
     let refused = ann.ask(cluster, BrokerId(2), (&token, 3), LIMIT).await;
-    let refused = refused.map(drop).expect_err("no token");
+    let refused = refused
+        .map(drop)
+        .expect_err("token creation cannot be forwarded");
     assert!(refused.message.contains("DelegationToken"), "{refused:?}");
     let frame = vec![0; MESSAGE_BYTES_MAX + 1].into();
     let refused = root.ask_frame(cluster, BrokerId(2), frame, LIMIT).await;
     let refused = refused.expect_err("too large");
     assert_eq!(refused.error, ResponseError::MessageTooLarge);
     let nobody = root.ask(cluster, BrokerId(7), (&delete, 6), LIMIT).await;
-    let refused = nobody.map(drop).expect_err("nobody is there");
+    let refused = nobody.map(drop).expect_err("there is no such broker");
     assert_eq!(refused.error, ResponseError::NetworkException);
     tokio::join!(one.stop(), two.stop());
     Ok(())
@@ -156,7 +160,7 @@ async fn a_right_that_the_client_lacks_is_missing_at_the_other_broker() -> Resul
 #[tokio::test(flavor = "multi_thread")]
 async fn where_the_audit_log_is_required_and_full_nobody_is_served() -> Result<(), Box<dyn Error>> {
     let folder = tempfile::tempdir()?;
-    // The system's own full disk.
+    // Writes to `/dev/full` fail as on a full disk.
     let full = ["audit.log.file=/dev/full", "audit.log.required=true"];
     let [one, two] = brokers(folder.path(), &full).await?;
     let topics = (0..1_000).map(|number| {
@@ -173,7 +177,10 @@ async fn where_the_audit_log_is_required_and_full_nobody_is_served() -> Result<(
         let asked = user.ask(&one.broker.cluster, BrokerId(1), (&ask, 12), LIMIT);
         match asked.await {
             Err(refused) if refused.error == ResponseError::KafkaStorageError => break refused,
-            _ => assert!(Instant::now() < deadline, "it goes on without the log"),
+            _ => assert!(
+                Instant::now() < deadline,
+                "requests are still served without the audit log"
+            ),
         }
     };
     let reason = "audit.log.required = true, and the audit log cannot be written";
@@ -182,7 +189,7 @@ async fn where_the_audit_log_is_required_and_full_nobody_is_served() -> Result<(
     Ok(())
 }
 
-/// Rules may have changed while it was away.
+/// ACLs may have changed while the broker was down.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_that_finds_no_majority_serves_super_users_only() -> Result<(), Box<dyn Error>> {
     let folder = tempfile::tempdir()?;
@@ -191,7 +198,10 @@ async fn a_broker_that_finds_no_majority_serves_super_users_only() -> Result<(),
     let ask = MetadataRequest::default().with_topics(None);
     let (ann, root) = (client("ann")?, client("root")?);
     let refused = ann.ask(cluster, BrokerId(1), (&ask, 12), LIMIT);
-    let refused = refused.await.map(drop).expect_err("it knows no rules");
+    let refused = refused
+        .await
+        .map(drop)
+        .expect_err("the broker has not loaded the ACLs");
     assert!(refused.message.contains("rules"), "{}", refused.message);
     let told = root.ask(cluster, BrokerId(1), (&ask, 12), LIMIT);
     assert!(told.await.is_ok());

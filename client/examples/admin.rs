@@ -1,11 +1,11 @@
-//! Creates a topic, changes it, looks at it and at the groups that read it, and deletes it.
+//! Creates a topic, alters and describes it, lists the groups, and deletes the topic.
 //!
 //! `cargo run -p tidelog-client --example admin -- localhost:9092`
 
 use std::error::Error;
 use tidelog_client::{Admin, ClientConfig, ConfigChange, ConfigResource, NewTopic, StartPosition};
 
-/// Returns the topic's partitions and its retention as it was before it was deleted.
+/// Returns the topic's partition count and retention before it was deleted.
 pub async fn run(bootstrap: &str, topic: &str) -> Result<(usize, Option<String>), Box<dyn Error>> {
     let admin = Admin::new(ClientConfig::new(bootstrap)).await?;
     let cluster = admin.describe_cluster().await?;

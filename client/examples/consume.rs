@@ -1,4 +1,4 @@
-//! Reads a topic from its beginning to what is its end now, without a group.
+//! Reads a topic from the beginning to its current end, without a consumer group.
 //!
 //! `cargo run -p tidelog-client --example consume -- localhost:9092`
 
@@ -6,7 +6,7 @@ use std::collections::HashSet;
 use std::error::Error;
 use tidelog_client::{ClientConfig, Consumer, ConsumerConfig, StartPosition};
 
-/// The values in `topic`, partition by partition as they come.
+/// Returns the values in `topic`, in the order in which they were fetched.
 pub async fn run(bootstrap: &str, topic: &str) -> Result<Vec<String>, Box<dyn Error>> {
     let client = ClientConfig::new(bootstrap);
     let mut consumer = Consumer::new(client, ConsumerConfig::default()).await?;

@@ -1,5 +1,5 @@
-//! Event sourcing with a compacted snapshot: state is the sum of its events. A snapshot, kept in a
-//! compacted topic with the offset it reaches to, saves reading them all again.
+//! Event sourcing with snapshots. The state is derived from its events. A snapshot in a compacted
+//! topic records the offset that it covers, so that only later events are replayed.
 //!
 //! `cargo run -p tidelog-client --example event_sourcing -- localhost:9092`
 
@@ -15,7 +15,7 @@ use tidelog_client::{
 pub struct Accounts {
     pub balances: BTreeMap<String, i64>,
     pub next_offset: i64,
-    /// How many events were read to get here.
+    /// The number of events that were replayed.
     pub replayed: usize,
 }
 
@@ -31,7 +31,7 @@ impl Accounts {
         self.replayed += 1;
     }
 
-    /// `balance@offset` under the account's name, so that compaction keeps the newest of each.
+    /// One `balance@offset` record per account, keyed by name, so that compaction keeps the latest.
     fn snapshot(&self, topic: &str) -> Vec<Record> {
         let accounts = self.balances.iter();
         let records = accounts.map(|(name, balance)| {
@@ -49,7 +49,7 @@ impl Accounts {
     }
 }
 
-/// Everything in partition 0 of `topic` from `start` on.
+/// Reads partition 0 of `topic` from `start` to the end.
 async fn read(
     client: &ClientConfig,
     topic: &str,
@@ -69,7 +69,7 @@ async fn read(
     }
 }
 
-/// The state now: the snapshot, then the events after it.
+/// Loads the current state: the snapshot, then the events after it.
 async fn load(
     client: &ClientConfig,
     events: &str,
@@ -85,7 +85,8 @@ async fn load(
     Ok(accounts)
 }
 
-/// Writes events, a snapshot in between; returns the state as a fresh start loads it.
+/// Writes events with a snapshot in between, and returns the state as a restarted service would
+/// load it.
 pub async fn run(bootstrap: &str, events: &str) -> Result<Accounts, Box<dyn Error>> {
     let client = ClientConfig::new(bootstrap);
     let snapshots = format!("{events}-snapshots");

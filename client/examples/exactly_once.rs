@@ -1,5 +1,5 @@
-//! Reads numbers and writes their doubles, each exactly once whatever fails: results and offsets
-//! are committed in one transaction.
+//! Reads numbers and writes their doubles exactly once, despite failures, by committing results and
+//! offsets in one transaction.
 //!
 //! `cargo run -p tidelog-client --example exactly_once -- localhost:9092`
 
@@ -9,7 +9,7 @@ use tidelog_client::{
     Record,
 };
 
-/// Doubles `count` numbers from `input` into `output`, ten in a transaction.
+/// Doubles `count` numbers from `input` into `output`, ten per transaction.
 pub async fn run(
     bootstrap: &str,
     input: &str,
@@ -17,7 +17,7 @@ pub async fn run(
     count: usize,
 ) -> Result<(), Box<dyn Error>> {
     let client = ClientConfig::new(bootstrap);
-    // The offsets are committed by the transaction, and by nothing else.
+    // Only the transaction commits offsets.
     let group = GroupConfig::new("doubler").with_auto_commit(None);
     let config = ConsumerConfig::group(group).with_isolation(Isolation::ReadCommitted);
     let mut consumer = Consumer::new(client.clone(), config).await?;
@@ -30,7 +30,7 @@ pub async fn run(
 
     let mut done = 0;
     while done < count {
-        // Dropped by an error below, it is aborted, and the numbers come again.
+        // If an error below drops the transaction, it is aborted and the numbers are read again.
         let transaction = producer.begin().await?;
         let batch = 10.min(count - done);
         for _ in 0..batch {

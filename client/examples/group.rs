@@ -1,4 +1,5 @@
-//! Shares a topic with the other members of a group: start it twice, and each reads a part.
+//! Consumes a topic as a member of a consumer group. Start it twice, and each process reads some of
+//! the partitions.
 //!
 //! `cargo run -p tidelog-client --example group -- localhost:9092`
 
@@ -7,14 +8,14 @@ use std::error::Error;
 use std::pin::pin;
 use tidelog_client::{ClientConfig, Consumer, ConsumerConfig, GroupConfig};
 
-/// Reads `count` records as a member of `group`; what it has read is committed when it leaves.
+/// Reads `count` records as a member of `group`, and commits the offsets when it leaves.
 pub async fn run(
     bootstrap: &str,
     topic: &str,
     group: &str,
     count: usize,
 ) -> Result<Vec<String>, Box<dyn Error>> {
-    // `.assigned_by_broker()` would let the broker assign (KIP-848).
+    // `.assigned_by_broker()` would use server-side assignment (KIP-848).
     let config = ConsumerConfig::group(GroupConfig::new(group));
     let mut consumer = Consumer::new(ClientConfig::new(bootstrap), config).await?;
     consumer.subscribe([topic]).await?;
@@ -27,7 +28,7 @@ pub async fn run(
             values.push(String::from_utf8_lossy(&value).into_owned());
         }
     }
-    // Commits the last record too, and gives the partitions to the others at once.
+    // Commits the last record too, and releases the partitions to the other members at once.
     consumer.close().await?;
     Ok(values)
 }

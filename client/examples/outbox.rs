@@ -1,6 +1,6 @@
-//! The outbox pattern: a service writes its change and the event about it in one transaction of its
-//! database; a relay moves events from there to a topic. A crash between writing an event and
-//! marking it as sent repeats it, so consumers drop ids they know.
+//! The outbox pattern. A service writes a change and its event in one database transaction, and a
+//! relay publishes the events to a topic. A crash between publishing an event and marking it as
+//! sent duplicates it, so consumers deduplicate by id.
 //!
 //! `cargo run -p tidelog-client --example outbox -- localhost:9092`
 
@@ -10,7 +10,7 @@ use tidelog_client::{
     ClientConfig, Consumer, ConsumerConfig, GroupConfig, Producer, ProducerConfig, Record,
 };
 
-/// Stands for a database table: `id, aggregate, payload, sent`.
+/// Simulates a database table with the columns `id, aggregate, payload, sent`.
 #[derive(Default)]
 pub struct OutboxTable {
     rows: BTreeMap<u64, (String, String, bool)>,
@@ -38,8 +38,8 @@ impl OutboxTable {
     }
 }
 
-/// One round of the relay. Events of one aggregate keep their order, because they share a key. With
-/// `crash` it ends before it marks what it sent.
+/// One round of the relay. Events of one aggregate stay in order because they share a key. With
+/// `crash`, it does not mark the events as sent.
 pub async fn relay(
     producer: &Producer,
     topic: &str,
@@ -62,8 +62,8 @@ pub async fn relay(
     Ok(())
 }
 
-/// Relays three events, the first time with a crash in between; returns what a consumer that drops
-/// repeated ids sees.
+/// Relays three events twice, with a simulated crash the first time. Returns what a deduplicating
+/// consumer sees.
 pub async fn run(bootstrap: &str, topic: &str) -> Result<Vec<String>, Box<dyn Error>> {
     let client = ClientConfig::new(bootstrap);
     let producer = Producer::new(client.clone(), ProducerConfig::default()).await?;

@@ -10,7 +10,7 @@ pub async fn run(bootstrap: &str, topic: &str, count: u32) -> Result<u64, Box<dy
     let config = ProducerConfig::default().with_compression(Compression::Zstd);
     let producer = Producer::new(ClientConfig::new(bootstrap), config).await?;
 
-    // One record, and where it was written.
+    // Send one record and print its position.
     let first = Record::new(topic, "0")
         .with_key("number")
         .with_header("unit", "pieces");
@@ -20,7 +20,7 @@ pub async fn run(bootstrap: &str, topic: &str, count: u32) -> Result<u64, Box<dy
         position.partition, position.offset
     );
 
-    // Many, without waiting for each: send() itself waits when too much is on its way.
+    // Send many without awaiting each delivery. `send()` itself waits when too much is in flight.
     for number in 1..count {
         producer
             .send(Record::new(topic, number.to_string()))

@@ -1,5 +1,5 @@
-//! Uses a topic as a queue of jobs: several at once, each tried again until it works or is given up.
-//! Start it twice, and both share the work.
+//! Uses a topic as a job queue (a share group). Jobs run concurrently, and each is retried until it
+//! succeeds or is rejected. Start it twice, and both processes share the work.
 //!
 //! `cargo run -p tidelog-client --example queue -- localhost:9092`
 
@@ -12,24 +12,25 @@ use tidelog_client::{
 };
 use tokio::sync::Notify;
 
-/// How each job ended, with how often it was tried.
+/// The verdict and delivery count of each job.
 type Outcome = BTreeMap<String, (Verdict, u16)>;
 
 async fn resize(job: &Job) -> Result<Verdict, String> {
     let image = String::from_utf8_lossy(job.value.as_deref().unwrap_or_default());
     match (&*image, job.deliveries()) {
         ("not-an-image", _) => Ok(Verdict::Reject),
-        // An error means "try it again", and so does a panic.
-        ("large", 1) => Err("no memory just now".to_owned()),
+        // An error or a panic releases the job for redelivery.
+        ("large", 1) => Err("temporarily out of memory".to_owned()),
         _ => Ok(Verdict::Done),
     }
 }
 
-/// Deals with four jobs, one of which needs two tries, while another never works. The topic exists.
+/// Processes four jobs. One succeeds on its second delivery, and one is rejected. The topic must
+/// exist.
 pub async fn run(bootstrap: &str, topic: &str) -> Result<Outcome, Box<dyn Error>> {
     let client = ClientConfig::new(bootstrap);
     let group = format!("{topic}-workers");
-    // Unless told otherwise a new group begins with what is written from then on.
+    // By default a new group starts at the end of the topic.
     let admin = Admin::new(client.clone()).await?;
     let all = ConfigChange::Set("share.auto.offset.reset".into(), "earliest".into());
     let settings = ConfigResource::Group(group.clone());

@@ -1,5 +1,5 @@
-//! Request and reply over two topics: the caller says where to answer and how to recognise the
-//! answer; the server copies that from the request.
+//! Request and reply over two topics. The caller sets a reply topic and a correlation id, which the
+//! server copies to its reply.
 //!
 //! `cargo run -p tidelog-client --example request_reply -- localhost:9092`
 
@@ -14,7 +14,7 @@ fn header(record: &ConsumerRecord, key: &str) -> Option<String> {
     String::from_utf8(header.value.as_deref()?.to_vec()).ok()
 }
 
-/// Answers `count` requests with their text in capitals.
+/// Replies to `count` requests with their text in upper case.
 async fn serve(client: ClientConfig, requests: &str, count: usize) -> tidelog_client::Result<()> {
     let config = ConsumerConfig::group(GroupConfig::new(format!("{requests}-servers")));
     let mut consumer = Consumer::new(client.clone(), config).await?;
@@ -36,14 +36,14 @@ async fn serve(client: ClientConfig, requests: &str, count: usize) -> tidelog_cl
     consumer.close().await
 }
 
-/// Asks for each of the words, and returns the answers in their order.
+/// Sends one request per word, and returns the replies in the same order.
 async fn ask(
     client: ClientConfig,
     requests: &str,
     replies: &str,
     words: &[&str],
 ) -> tidelog_client::Result<Vec<String>> {
-    // Its own place to be answered at: everything after what is there now.
+    // Read the reply topic from its current end.
     let mut consumer = Consumer::new(client.clone(), ConsumerConfig::default()).await?;
     let place = (replies.to_owned(), 0, StartPosition::Latest);
     let end = consumer.offsets([place]).await?[0].2;
@@ -71,7 +71,7 @@ async fn ask(
     Ok(answers)
 }
 
-/// Both sides; the topics exist.
+/// Runs the server and the caller. The topics must exist.
 pub async fn run(
     bootstrap: &str,
     requests: &str,

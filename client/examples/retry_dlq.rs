@@ -1,5 +1,5 @@
-//! Handles records with retries in place and through a retry topic; what still fails goes to the
-//! dead-letter topic with the reason and its original position.
+//! Retries failed records, first in place and then through a retry topic. Records that still fail
+//! go to the dead-letter topic with the reason and their original position.
 //!
 //! `cargo run -p tidelog-client --example retry_dlq -- localhost:9092`
 
@@ -11,11 +11,11 @@ use tidelog_client::{
     ProducerConfig, Record, RetryPolicy,
 };
 
-/// How often each record was tried, and the headers of the dead letter.
+/// The number of attempts for each record, and the headers of the dead letter.
 pub type Outcome = (BTreeMap<String, u32>, BTreeMap<String, String>);
 
-/// Handles one record that succeeds at once, one that does at the second try, one that needs the
-/// retry topic, and one that never does. The topics exist.
+/// Handles four records: one succeeds at once, one on the second attempt, one through the retry
+/// topic, and one never. The topics must exist.
 pub async fn run(bootstrap: &str, topic: &str) -> Result<Outcome, Box<dyn Error>> {
     let client = ClientConfig::new(bootstrap);
     let producer = Producer::new(client.clone(), ProducerConfig::default()).await?;

@@ -1,6 +1,6 @@
-//! A saga by choreography: an order is paid, then stock is reserved; when there is none, the
-//! payment is given back. No step calls another: each reacts to events and writes its own, in one
-//! transaction with its offsets.
+//! A choreographed saga. An order is paid, then stock is reserved; if there is none, the payment is
+//! refunded. No service calls another: each reacts to events and writes its own, in one transaction
+//! with its offsets.
 //!
 //! `cargo run -p tidelog-client --example saga -- localhost:9092`
 
@@ -10,7 +10,7 @@ use tidelog_client::{
     Record,
 };
 
-/// One service: which events it reacts to, and with which.
+/// A service, as a function from an event to the event that it emits in response.
 type React = fn(event: &str, order: &str) -> Option<&'static str>;
 
 fn payment(event: &str, _: &str) -> Option<&'static str> {
@@ -63,7 +63,7 @@ async fn serve(
     consumer.close().await
 }
 
-/// One order that goes through and one that is given back; returns the events of each.
+/// Runs one order that succeeds and one that is refunded. Returns the events of each.
 pub async fn run(bootstrap: &str, topic: &str) -> Result<[Vec<String>; 2], Box<dyn Error>> {
     let client = ClientConfig::new(bootstrap);
     let shop = Producer::new(client.clone(), ProducerConfig::default()).await?;

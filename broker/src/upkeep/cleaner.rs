@@ -1,6 +1,6 @@
-//! Compacts this broker's replicas, a few threads for all of them. Each replica is compacted by its
-//! own broker, whenever that finds it worth while; no other broker has to know. A change of the
-//! settings takes effect at once, but that a compaction under way keeps its thread and its memory.
+//! The log cleaner: a few threads that compact all replicas on this broker. Each broker compacts
+//! its own replicas independently. Setting changes take effect at once, except that a running
+//! compaction keeps its thread and its memory.
 
 use crate::clock::now_ms;
 use crate::cluster::Cluster;
@@ -16,17 +16,17 @@ use tidelog_storage::log::{CompactionReport, CompactionRun, Pace};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
-/// What the cleaner threads have done, for `/metrics`.
+/// Cleaner statistics for `/metrics`.
 #[derive(Default)]
 pub struct CleanerStatus {
     pub runs: AtomicU64,
     pub bytes_read: AtomicU64,
     pub bytes_written: AtomicU64,
-    /// Records read that were not written again.
+    /// Records removed by compaction.
     pub records_removed: AtomicU64,
-    /// The largest share of bytes to be compacted of any replica at the last look, in thousandths.
+    /// The highest dirty ratio of any replica in the last scan, in thousandths.
     pub dirty_permille_max: AtomicU64,
-    /// Milliseconds since 1970; 0: never.
+    /// Milliseconds since the Unix epoch, or 0 if the cleaner has never run.
     pub last_run_ms: AtomicI64,
 }
 
@@ -43,14 +43,14 @@ impl CleanerStatus {
     }
 }
 
-/// `log.cleaner.*`, as they hold now.
+/// The current `log.cleaner.*` settings.
 #[derive(Debug, Clone, Copy, PartialEq)]
 struct Settings {
     threads: usize,
     backoff: Duration,
-    /// Of one thread.
+    /// Per thread.
     memory_bytes: usize,
-    /// 0: as fast as it goes.
+    /// 0 means unlimited.
     bytes_per_second: u64,
 }
 
@@ -66,7 +66,7 @@ impl Settings {
             threads,
             backoff: Duration::from_millis(settings.broker.log_cleaner_backoff_ms),
             memory_bytes: settings.broker.log_cleaner_dedupe_buffer_size / threads.max(1),
-            // Beyond any disk: no limit.
+            // A rate that no disk reaches means unlimited.
             bytes_per_second: if limit < 1e15 {
                 limit.max(1.0) as u64
             } else {
@@ -76,29 +76,30 @@ impl Settings {
     }
 }
 
-/// The threads there are.
+/// The running cleaner threads.
 #[derive(Default)]
 struct Threads {
-    /// By number; those at and after the wanted number end when they have nothing under way.
+    /// Indexed by thread number. Threads beyond the configured count exit once they are idle.
     running: Vec<bool>,
     handles: Vec<JoinHandle<()>>,
 }
 
-/// Shared by the threads.
+/// State shared by the cleaner threads.
 struct Shared {
     cluster: Arc<Cluster>,
     status: Arc<CleanerStatus>,
     stopping: AtomicBool,
     settings: Mutex<Settings>,
     threads: Mutex<Threads>,
-    /// Replicas being compacted, and those that were, until they may be again.
+    /// Replicas that are being compacted or are backing off, with the time when they become
+    /// eligible again.
     resting: Mutex<HashMap<GroupId, Instant>>,
     woken: Condvar,
     pace: Pace,
 }
 
-/// The cleaner threads; they end with [`Cleaner::stop`]. On a simulated host, which has no threads,
-/// a task.
+/// The cleaner threads, which run until [`Cleaner::stop`]. A simulated host has no threads and uses
+/// a task instead.
 pub struct Cleaner {
     shared: Arc<Shared>,
 }
@@ -107,10 +108,10 @@ pub struct Cleaner {
 const BUSY: Duration = Duration::from_secs(365 * 24 * 3600);
 
 impl Cleaner {
-    /// `changed` tells of new metadata, which settings are part of.
+    /// `changed` signals new metadata, which includes the settings.
     ///
     /// # Errors
-    /// When a thread cannot be started.
+    /// Fails if a thread cannot be started.
     pub fn start(
         cluster: &Arc<Cluster>,
         status: &Arc<CleanerStatus>,
@@ -140,7 +141,7 @@ impl Cleaner {
         Ok(Cleaner { shared })
     }
 
-    /// Gives up what is under way and waits for the threads. Blocks.
+    /// Aborts running compactions and blocks until the threads have exited.
     pub fn stop(self) {
         self.shared.stopping.store(true, Ordering::Release);
         self.shared.woken.notify_all();
@@ -176,7 +177,7 @@ impl Shared {
         }
     }
 
-    /// Starts those that are missing.
+    /// Starts threads until the configured number is running.
     fn start_threads(self: &Arc<Self>) -> std::io::Result<()> {
         let mut threads = self.threads.lock();
         let wanted = self.settings.lock().threads;
@@ -188,7 +189,7 @@ impl Shared {
             let (shared, runtime) = (self.clone(), Handle::current());
             let thread = std::thread::Builder::new().name(format!("cleaner-{number}"));
             let thread = thread.spawn(move || {
-                // Damage that is found is mended by a task.
+                // Enter the runtime, because corruption found here is repaired by a task.
                 let _runtime = runtime.enter();
                 shared.run(number);
             })?;
@@ -200,7 +201,7 @@ impl Shared {
         Ok(())
     }
 
-    /// Whether thread `number` is still wanted; if not, it has to end.
+    /// Whether thread `number` is within the configured count. If not, it must exit.
     fn keeps(&self, number: usize) -> bool {
         let mut threads = self.threads.lock();
         let keeps = number < self.settings.lock().threads;
@@ -245,7 +246,7 @@ impl Shared {
         self.settings.lock().backoff
     }
 
-    /// The replica that needs compaction most; it is this thread's until it rests.
+    /// Claims the replica that most needs compaction for the calling thread.
     fn next(&self) -> Option<Arc<Partition>> {
         let now = now_ms();
         let mut dirtiest = 0.0_f64;
@@ -294,7 +295,7 @@ impl Shared {
                     partition.mend(offset);
                 }
             }
-            Err(error) => tracing::warn!("{name} cannot be compacted: {error}"),
+            Err(error) => tracing::warn!("cannot compact {name}: {error}"),
         }
         let until = Instant::now() + self.backoff();
         self.resting.lock().insert(partition.spec().group, until);

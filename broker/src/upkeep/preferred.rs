@@ -1,4 +1,4 @@
-//! Gives leadership of partitions to their preferred replicas, wherever their leaders are.
+//! Preferred leader election, for partitions led by any broker.
 
 use crate::cluster::Cluster;
 use crate::metadata::MetadataImage;
@@ -9,16 +9,16 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use tidelog_replication::{BrokerId, GroupId, NotElected};
 
-/// What the answer of a leader may take beyond the time its replicas have to catch up.
+/// Extra time for a leader's response, beyond the time that its replicas get to catch up.
 const CALL_LIMIT: Duration = Duration::from_secs(2);
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// What is to be done about one partition.
+/// The action for one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
-    /// Nothing: Kafka's word for why.
+    /// No election, with Kafka's error code for the reason.
     Refused(ResponseError),
-    /// `leader` hands over to `preferred`.
+    /// `leader` transfers leadership to `preferred`.
     HandOver {
         group: GroupId,
         leader: BrokerId,
@@ -26,7 +26,7 @@ pub enum Step {
     },
 }
 
-/// Decides about one partition by Kafka's rules (`ReplicationControlManager.electLeader`).
+/// Chooses the action for one partition, following Kafka's `ReplicationControlManager.electLeader`.
 pub fn plan(
     image: &MetadataImage,
     topic: &str,
@@ -51,13 +51,13 @@ pub fn plan(
             leader,
             preferred,
         },
-        // Without a leader the group is electing one by itself, and a majority may be missing.
+        // A Raft group without a leader is already holding an election, and may lack a majority.
         _ => Step::Refused(ResponseError::PreferredLeaderNotAvailable),
     }
 }
 
-/// Elects the preferred leaders of `partitions`, and waits up to `limit` until they lead; the
-/// outcome of each, in order.
+/// Elects the preferred leaders of `partitions` and waits up to `limit` for them to take over.
+/// Returns one outcome per partition, in order.
 pub async fn elect(cluster: &Cluster, partitions: &[TopicIndex], limit: Duration) -> Vec<Outcome> {
     let deadline = Instant::now() + limit;
     let image = cluster.metadata.load_full();
@@ -114,11 +114,11 @@ async fn ask(
     let call = PeerCall::ElectPreferred(elect);
     peer_calls::call(cluster, leader, call, count, limit + CALL_LIMIT)
         .await
-        // The leader may be dying: another attempt finds the next one.
+        // The leader may be failing. A retry will find its successor.
         .unwrap_or_else(|_| vec![Err(ResponseError::PreferredLeaderNotAvailable); count])
 }
 
-/// As the leader of all of them.
+/// Transfers leadership of partitions that this broker leads.
 pub async fn hand_over_here(cluster: &Cluster, elect: ElectPreferred) -> Vec<Outcome> {
     let limit = Duration::from_millis(u64::from(elect.limit_ms));
     let image = cluster.metadata.load_full();
@@ -140,7 +140,7 @@ pub async fn hand_over_here(cluster: &Cluster, elect: ElectPreferred) -> Vec<Out
     join_all(elect.partitions.into_iter().map(one)).await
 }
 
-/// Handed over is not yet taken: what has not been taken in time is an error.
+/// Waits for the transfers to complete. A transfer that misses the deadline is an error.
 async fn wait_until_they_lead(
     cluster: &Cluster,
     steps: &[Step],

@@ -1,6 +1,6 @@
-//! Lets partitions forget idempotent producers that have been silent for
-//! `producer.id.expiration.ms`, or are too many. The leader decides by its clock and says so in the
-//! partition's Raft log, so that all replicas forget the same ones at the same place.
+//! Expires idempotent producers that have been inactive for `producer.id.expiration.ms`, or that
+//! exceed the per-partition limit. The leader decides by its own clock and writes a command to the
+//! partition's Raft log, so that all replicas expire the same producers at the same log position.
 
 use crate::clock::now_ms;
 use crate::cluster::Cluster;
@@ -12,16 +12,16 @@ use tidelog_storage::log::ProducerExpiry;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-/// How often partitions are looked at: what may come between two looks exceeds the limit.
+/// Maximum interval between checks. The producer limit can be exceeded between two checks.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
-/// A partition in use gets a command of a few bytes this often, so that time passes for it.
+/// An active partition gets a small command at least this often, which advances its expiry clock.
 const TICK_MAX_MS: i64 = 600_000;
 
-/// Runs until `stop`.
+/// Runs until `stop` is set.
 pub async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
     let keep_max = cluster.config.fixed.max_producer_ids_per_partition;
     let mut ticked: HashMap<GroupId, i64> = HashMap::new();
-    // Each ends with its proposal, within `request.timeout.ms`.
+    // Each task ends with its proposal, within `request.timeout.ms`.
     let mut under_way = JoinSet::new();
     loop {
         let (_, tick_ms) = times_ms(&cluster);
@@ -45,7 +45,7 @@ pub async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
             };
             if is_due(&partition, &expiry, ticked.contains_key(&group)) {
                 ticked.insert(group, expiry.now_ms);
-                // Without a majority it is tried again at the next look.
+                // Without a majority, the next check retries.
                 under_way.spawn(async move { partition.propose_expiry(expiry).await });
             }
         }
@@ -53,7 +53,7 @@ pub async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
     }
 }
 
-/// How long a producer is remembered, and how often a partition in use gets a command.
+/// The producer expiration time, and the interval between commands for an active partition.
 fn times_ms(cluster: &Cluster) -> (i64, i64) {
     let expiration_ms = cluster.settings().broker.producer_id_expiration_ms;
     (expiration_ms, (expiration_ms / 4).clamp(1, TICK_MAX_MS))
@@ -61,7 +61,7 @@ fn times_ms(cluster: &Cluster) -> (i64, i64) {
 
 fn is_due(partition: &Partition, expiry: &ProducerExpiry, ticked: bool) -> bool {
     let count = partition.log().producer_count() as u64;
-    // Of thousands of partitions that nobody writes to, nothing else is asked.
+    // Check the count first, so that thousands of unused partitions cost nothing more.
     count > 0
         && matches!(partition.role(), Role::Leader { ready: true, .. })
         && (count > expiry.keep_max || (!ticked && partition.log().wants_expiry(expiry)))

@@ -1,6 +1,6 @@
-//! Ends segments that are old enough, and lets those go that `retention.ms` and `retention.bytes`
-//! no longer keep. The leader decides and says so in the partition's Raft log, so that the log
-//! starts at the same offset on all replicas.
+//! Rolls segments by age, and deletes those beyond `retention.ms` or `retention.bytes`. The leader
+//! decides and writes the new log start offset to the partition's Raft log, so that it is the same
+//! on all replicas.
 
 use crate::clock::now_ms;
 use crate::cluster::Cluster;
@@ -11,21 +11,21 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-/// How often the disk's free space and the age of segments are looked at.
+/// Interval between checks of free disk space and segment age.
 const LOOK_MAX: Duration = Duration::from_secs(5);
-/// The age is looked at so much more seldom as there are times more partitions than this: a broker at
-/// rest has little else to do.
+/// The segment age check runs one interval less often for every this many partitions, because it is
+/// most of an idle broker's work.
 const PARTITIONS_A_LOOK: usize = 2_000;
-/// Close to `disk.reserve.bytes` expired segments are looked for this often, whatever
-/// `log.retention.check.interval.ms` says.
+/// Near `disk.reserve.bytes`, retention is checked this often regardless of
+/// `log.retention.check.interval.ms`.
 const NEARLY_FULL_PAUSE: Duration = Duration::from_secs(5);
 
-/// Runs until `stop`.
+/// Runs until `stop` is set.
 pub async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
     let interval = Duration::from_millis(cluster.config.fixed.log_retention_check_interval_ms);
     let mut checked = Instant::now();
     let mut warned = false;
-    // Each ends with its proposal, within `request.timeout.ms`.
+    // Each task ends with its proposal, within `request.timeout.ms`.
     let mut under_way = JoinSet::new();
     let mut looked_at = Instant::now();
     loop {
@@ -35,7 +35,7 @@ pub async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
         }
         let nearly_full = is_nearly_full(&cluster);
         if nearly_full && !std::mem::replace(&mut warned, nearly_full) {
-            tracing::warn!("the data disk is nearly full: looking for expired segments early");
+            tracing::warn!("the data disk is nearly full; checking retention more often");
         }
         warned &= nearly_full;
         let pause = if nearly_full {
@@ -61,20 +61,21 @@ pub async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
         let looked = move || look(&looking, check);
         let expired = cluster.node.host().disk_work(looked).await;
         for (partition, start) in expired.unwrap_or_default() {
-            // Without a majority it is tried again at the next look.
+            // Without a majority, the next check retries.
             under_way.spawn(async move { partition.propose_log_start(start).await });
         }
         while under_way.try_join_next().is_some() {}
     }
 }
 
-/// Below twice `disk.reserve.bytes`.
+/// Whether free space is below twice `disk.reserve.bytes`.
 fn is_nearly_full(cluster: &Cluster) -> bool {
     let reserve = cluster.config.fixed.disk_reserve_bytes;
     cluster.node.disk_free_bytes() < reserve.saturating_mul(2)
 }
 
-/// Ends old segments; with `check`, gives back where logs led from here should start.
+/// Rolls old segments. If `check` is set, returns the new log start offsets of the partitions that
+/// this broker leads.
 fn look(cluster: &Cluster, check: bool) -> Vec<(Arc<Partition>, i64)> {
     let image = cluster.metadata.load_full();
     let settings = cluster.settings();

@@ -1,5 +1,5 @@
-//! Removes delegation tokens whose time is over. One broker does it for all: the metadata's leader.
-//! Nobody logs in with them in the meantime.
+//! Removes expired delegation tokens. Only the metadata leader does this. An expired token cannot
+//! authenticate even before it is removed.
 
 use crate::clock::now_ms;
 use crate::cluster::Cluster;
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Runs until `stop`.
+/// Runs until `stop` is set.
 pub async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
     let fixed = &cluster.config.fixed;
     let pause = Duration::from_millis(fixed.delegation_token_expiry_check_interval_ms);
@@ -30,10 +30,10 @@ pub async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
             remove_expired_by: Some(now),
             ..AlterTokens::default()
         });
-        // The next look tries again.
+        // The next check retries.
         if let Err(refused) = propose(&cluster, command).await {
             tracing::info!(
-                "expired delegation tokens stay for now: {}",
+                "cannot remove expired delegation tokens; will retry: {}",
                 refused.message
             );
         }

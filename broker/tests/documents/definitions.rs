@@ -1,5 +1,5 @@
-//! Compares with Kafka's own definitions of its messages: `common/message/*.json` in the jar of its
-//! clients, in the folder that `KAFKA_MESSAGES` names. `tests/interop/run messages` gets them.
+//! Compares the message layouts with Kafka's definitions: `common/message/*.json` from the clients
+//! jar, in the directory that `KAFKA_MESSAGES` names. `tests/interop/run messages` downloads them.
 
 use kafka_protocol::messages::ApiKey;
 use serde_json::Value;
@@ -10,13 +10,14 @@ use tidelog_proto_kafka::TABLES;
 
 /// Requests and responses by name.
 fn definitions() -> BTreeMap<String, Value> {
-    let folder = std::env::var("KAFKA_MESSAGES").expect("KAFKA_MESSAGES is their folder");
-    let files = std::fs::read_dir(folder).expect("the folder");
+    let folder = std::env::var("KAFKA_MESSAGES")
+        .expect("KAFKA_MESSAGES names the directory of the definitions");
+    let files = std::fs::read_dir(folder).expect("the directory");
     let paths = files.map(|file| file.expect("a file").path());
     let paths = paths.filter(|path| path.extension().is_some_and(|e| e == "json"));
     let texts = paths.map(|path| std::fs::read_to_string(path).expect("a text"));
     let messages = texts.map(|text| {
-        // JSON has no comments, these files have.
+        // These files contain comments, which JSON does not allow.
         let lines = text.lines().filter(|l| !l.trim_start().starts_with("//"));
         let json = lines.collect::<Vec<_>>().join("\n");
         serde_json::from_str::<Value>(&json).expect("JSON")
@@ -31,7 +32,7 @@ fn text<'a>(of: &'a Value, key: &str) -> &'a str {
     of[key].as_str().unwrap_or_default()
 }
 
-/// `3+`, `0-7` or `5`, both ends included; nothing for `none`.
+/// Parses `3+`, `0-7` or `5` into an inclusive range. Returns `None` for `none`.
 fn versions(of: &Value, key: &str) -> Option<(i16, i16)> {
     let said = text(of, key);
     let (first, last) = match said.strip_suffix('+') {
@@ -49,7 +50,8 @@ fn fields<'a>(message: &'a Value, of: &'a Value) -> &'a [Value] {
     fields.map_or(&[], Vec::as_slice)
 }
 
-/// A row for each field that some version has, those of structs behind their names.
+/// Adds a row for each field that exists in a valid version. Nested fields are prefixed with their
+/// struct's name.
 fn defined(message: &Value, of: &Value, prefix: &str, rows: &mut Vec<String>) {
     let lowest = versions(message, "validVersions").map_or(0, |(lowest, _)| lowest);
     let is_there = |field: &&Value| versions(field, "versions").is_some_and(|v| v.1 >= lowest);
@@ -87,7 +89,7 @@ fn row(
     tag: Option<u64>,
     default: &str,
 ) -> String {
-    // What a field is anyway.
+    // Omit defaults that equal the type's zero value.
     let default = if ["0", "false"].contains(&default) {
         ""
     } else {
@@ -96,7 +98,8 @@ fn row(
     format!("{name}: {kind} {since}-{until} null {null:?} tag {tag:?} = {default}")
 }
 
-/// What Tidelog adds to Kafka's messages has tags from here on. Who does not know them skips them.
+/// Tidelog's extensions to Kafka's messages use tags from this number on. Clients skip tags that
+/// they do not know.
 const OWN_TAGS: u32 = 10_000;
 
 fn ours(fields: &[Field], prefix: &str, rows: &mut Vec<String>) {
@@ -155,7 +158,7 @@ fn tables_are_as_kafka_defines_them() {
         let (mut theirs, mut rows) = (Vec::new(), Vec::new());
         defined(definition, definition, "", &mut theirs);
         ours(table.shape.fields, "", &mut rows);
-        // Structs may be named without the name of the API.
+        // Struct names may omit the API name.
         let api = table.name.trim_end_matches("Request");
         let api = api.trim_end_matches("Response");
         let shortened = |rows: Vec<String>| rows.join("\n").replace(api, "");
@@ -164,7 +167,7 @@ fn tables_are_as_kafka_defines_them() {
     }
 }
 
-/// Where a version is served that a message's codec does not know, it adds nothing to the message.
+/// A supported version beyond a codec's maximum must not add or remove fields.
 #[test]
 #[ignore = "needs Kafka's definitions: tests/interop/run messages"]
 fn versions_beyond_a_codec_change_nothing() {

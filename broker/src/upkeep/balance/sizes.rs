@@ -1,4 +1,4 @@
-//! How large the partitions are, asked of every broker.
+//! Collects partition sizes from all brokers.
 
 use crate::cluster::Cluster;
 use crate::peer_calls::{self, GroupSize, PeerCall, ReplicaSizes};
@@ -9,7 +9,7 @@ use tidelog_replication::{BrokerId, GroupId};
 
 const CALL_LIMIT: Duration = Duration::from_secs(2);
 
-/// Of the replicas on this broker.
+/// The sizes of this broker's replicas.
 pub fn here(cluster: &Cluster) -> Vec<GroupSize> {
     let replicas = cluster.node.partitions();
     let size = |replica: &std::sync::Arc<tidelog_replication::Partition>| GroupSize {
@@ -19,8 +19,8 @@ pub fn here(cluster: &Cluster) -> Vec<GroupSize> {
     replicas.iter().map(size).collect()
 }
 
-/// Of all partitions: the largest replica counts, as the others may still be copying. Brokers that
-/// do not answer are left out.
+/// The size of each partition's largest replica, because the others may still be catching up.
+/// Brokers that do not respond are skipped.
 pub async fn of_all(cluster: &Cluster, alive: &BTreeSet<BrokerId>) -> HashMap<GroupId, u64> {
     let asked = alive.iter().map(|id| async move {
         if *id == cluster.id {

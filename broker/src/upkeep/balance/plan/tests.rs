@@ -14,7 +14,8 @@ fn set(ids: &[i32]) -> BTreeSet<BrokerId> {
     ids.iter().copied().map(BrokerId).collect()
 }
 
-/// Brokers from 1 on, one for each rack given, and one topic; group `i` is partition `i`.
+/// One broker per entry of `racks`, with ids from 1, and one topic whose partition `i` is Raft
+/// group `i`.
 fn image(racks: &[Option<&str>], replicas: &[Vec<BrokerId>]) -> MetadataImage {
     let mut image = MetadataImage::default();
     for (id, rack) in (1..).zip(racks) {
@@ -56,7 +57,7 @@ fn partitions(image: &MetadataImage) -> &[PartitionMeta] {
     &image.topics["t"].partitions
 }
 
-/// As if every move had ended.
+/// Completes all `moves`.
 fn apply(image: &mut MetadataImage, moves: &[Move]) {
     let mut topic = (*image.topics["t"]).clone();
     for one in moves {
@@ -83,7 +84,7 @@ fn a_replica_leaves_for_the_broker_with_the_least() {
     let planned = plan(&picture(&of, &[1], false), 10);
     assert_eq!(targets(&planned), [(0, vec![5, 2, 3])]);
     assert_eq!(planned.stuck, 0);
-    // What is still being removed there is not wanted again yet.
+    // A broker that is still removing its old replica does not get the partition back yet.
     let dropped = Dropped {
         folder: String::new(),
         removing: true,
@@ -105,7 +106,7 @@ fn a_replica_that_nobody_can_take_is_told() {
 fn racks_are_kept_apart_if_they_can_be() {
     let racks = [Some("a"), Some("b"), Some("c"), Some("a"), Some("b")];
     let of = image(&racks, &[ids(&[1, 2, 3])]);
-    // 5 has nothing either, but shares a rack with 2.
+    // Broker 5 is empty too, but shares a rack with broker 2.
     let planned = plan(&picture(&of, &[1], false), 10);
     assert_eq!(targets(&planned), [(0, vec![4, 2, 3])]);
     let planned = plan(&picture(&of, &[1, 4], false), 10);
@@ -143,10 +144,10 @@ fn a_newcomer_gets_its_share_and_even_brokers_are_left_alone() {
     let mut of = image(&[None; 4], &sets);
     assert!(
         plan(&picture(&of, &[], false), 100).moves.is_empty(),
-        "nobody asked"
+        "rebalancing was not requested"
     );
     let first = plan(&picture(&of, &[], true), 3);
-    assert_eq!(first.moves.len(), 3, "no more than there is room for");
+    assert_eq!(first.moves.len(), 3, "limited by the capacity");
     assert!(!first.even);
     let mut rounds = 0;
     loop {
@@ -174,7 +175,7 @@ fn a_newcomer_gets_its_share_and_even_brokers_are_left_alone() {
 
 #[test]
 fn large_partitions_change_places_with_small_ones() {
-    // Even by count, but all large ones are on 1.
+    // Balanced by count, but both large partitions are on broker 1.
     let of = image(&[None; 2], &[ids(&[1]), ids(&[1]), ids(&[2]), ids(&[2])]);
     let mut seen = picture(&of, &[], true);
     for (group, bytes) in [
@@ -186,7 +187,7 @@ fn large_partitions_change_places_with_small_ones() {
         seen.bytes.insert(GroupId(group), bytes);
     }
     let planned = plan(&seen, 2);
-    // Half of what is between them is 785 MiB: this pair moves 590 of it, another would move 990.
+    // Half the gap is 785 MiB. This swap moves 590 MiB, and another would move 990 MiB.
     assert_eq!(targets(&planned), [(1, vec![2]), (2, vec![1])]);
     let little: HashMap<_, _> = seen.bytes.iter().map(|(g, b)| (*g, b / 100)).collect();
     seen.bytes = little;
@@ -196,7 +197,7 @@ fn large_partitions_change_places_with_small_ones() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
 
-    /// Whatever was there, a few plans end with nothing on those that leave and the rest even.
+    /// From any placement, a few rounds drain the leaving brokers and balance the rest.
     #[test]
     fn plans_end_evenly(
         brokers in 1_usize..8,
@@ -240,7 +241,7 @@ proptest! {
             let moves = planned.moves;
             apply(&mut of, &moves);
             rounds += 1;
-            prop_assert!(rounds < 200, "never ends");
+            prop_assert!(rounds < 200, "does not converge");
         };
         let stay = brokers - gone.len();
         let mut held = vec![0_usize; brokers + 1];
@@ -269,7 +270,7 @@ proptest! {
 }
 
 proptest! {
-    /// Whatever the placement was, spreading ends with each partition in as many racks as possible.
+    /// From any placement, rebalancing spreads each partition across as many racks as possible.
     #[test]
     fn spreading_repairs_partitions_that_share_a_rack(
         racks in proptest::collection::vec(0_usize..4, 2..9),
@@ -291,7 +292,7 @@ proptest! {
                 break;
             }
             apply(&mut of, &planned.moves);
-            prop_assert!(round < 200, "never ends");
+            prop_assert!(round < 200, "does not converge");
         }
         let available = racks.iter().collect::<BTreeSet<_>>().len();
         for partition in partitions(&of) {
