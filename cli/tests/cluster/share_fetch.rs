@@ -1,5 +1,5 @@
-//! How records of a queue are handed out and acknowledged: ShareFetch and ShareAcknowledge, request
-//! by request.
+//! Acquisition and acknowledgement of queue records, tested with raw ShareFetch and
+//! ShareAcknowledge requests.
 
 pub mod member;
 
@@ -24,7 +24,7 @@ use super::tool_requests::{SET, alter};
 const TOPIC: &str = "jobs";
 const GROUP_RESOURCE: i8 = 32;
 
-/// One broker, with a topic of one partition.
+/// Starts one broker with a single-partition topic.
 async fn start() -> Result<Cluster> {
     let settings = [
         ("group.share.min.record.lock.duration.ms", "100"),
@@ -40,19 +40,19 @@ async fn start() -> Result<Cluster> {
     Ok(cluster)
 }
 
-/// Has a group begin at the topic's beginning.
+/// Initializes a share group at the earliest offset, with the additional configs `more`.
 async fn begin(cluster: &Cluster, group: &str, more: &[(&str, &str)]) -> Result<()> {
-    // As every client does first.
+    // Find the coordinator first, as every client does.
     let coordinator = group::coordinator(cluster, group).await?;
     let mut wire = Wire::connect(coordinator.kafka).await?;
     let mut settings = vec![("share.auto.offset.reset", SET, Some("earliest"))];
     settings.extend(more.iter().map(|(name, value)| (*name, SET, Some(*value))));
     let altered = alter(&mut wire, GROUP_RESOURCE, group, &settings).await?;
     ensure!(altered.0 == 0, "{altered:?}");
-    // Whoever comes first has the queue made, which may take longer than a request may wait.
+    // The first fetch creates the share partition, which may take longer than a request waits.
     let leader = topics::leader_of(cluster, TOPIC, 0).await?;
     let mut first = Member::connect(cluster.broker(leader).kafka, TOPIC, group, "first").await?;
-    wait::until("the queue is there", RECOVERY_LIMIT, async || {
+    wait::until("the share partition exists", RECOVERY_LIMIT, async || {
         first.fetch(Vec::new()).await.map(Some)
     })
     .await?;
@@ -64,7 +64,7 @@ async fn begin(cluster: &Cluster, group: &str, more: &[(&str, &str)]) -> Result<
 
 async fn write(wire: &mut Wire, records: usize) -> Result<()> {
     let values = (0..records).map(|n| Bytes::from(format!("job {n}")));
-    // It has more time than `produce` gives: a second one would be other records.
+    // Use a longer timeout than `produce` does, because a retry would append duplicate records.
     let answer = wire
         .call(&request(TOPIC, 0, batch(values)?), PRODUCE_VERSION)
         .await?;
@@ -74,7 +74,7 @@ async fn write(wire: &mut Wire, records: usize) -> Result<()> {
 }
 
 fn expect(got: &[Range], expected: &[Range]) -> Result<()> {
-    ensure!(got == expected, "{got:?} instead of {expected:?}");
+    ensure!(got == expected, "got {got:?}, expected {expected:?}");
     Ok(())
 }
 
@@ -94,10 +94,12 @@ async fn each_acknowledgement_does_what_it_says() -> Result<()> {
     expect(&handed(&answer)?, &[(0, 9, 1)])?;
     expect(&ben.fetch(Vec::new()).await?, &[])?;
 
-    // What is given back is there for the same request, what is rejected or accepted for nobody.
+    // Released records can be acquired again in the same request. Rejected and accepted records are
+    // never redelivered.
     let done = vec![said(0, 3, ACCEPT), said(4, 5, RELEASE), said(6, 6, REJECT)];
     expect(&ann.fetch(done).await?, &[(4, 5, 2)])?;
-    // All of a partition or nothing: one of them is not its own any more.
+    // A partition's acknowledgements are atomic: if the member no longer holds one of the records,
+    // all fail.
     let (_, error) = ann
         .acknowledge(vec![said(7, 7, ACCEPT), said(3, 3, ACCEPT)])
         .await?;
@@ -120,7 +122,8 @@ async fn each_acknowledgement_does_what_it_says() -> Result<()> {
     let not_its_own = (0, ResponseError::InvalidRecordState.code());
     ensure!(told == Some(not_its_own), "{answer:?}");
 
-    // The last request of a session gives back what is in hand, after what it says.
+    // The final request of a session applies its acknowledgements, then releases the remaining
+    // acquired records.
     ann.epoch = LAST;
     let (_, error) = ann.acknowledge(vec![said(4, 5, ACCEPT)]).await?;
     ensure!(error == 0, "{error}");
@@ -182,7 +185,7 @@ async fn requests_are_refused_as_kafka_refuses_them() -> Result<()> {
         );
     }
 
-    // Never more records than asked for, in spite of the batch.
+    // Record-limit mode never acquires more records than requested, even within a batch.
     let strict = ShareFetchRequest {
         max_records: 3,
         share_acquire_mode: 1,
@@ -202,7 +205,7 @@ async fn requests_are_refused_as_kafka_refuses_them() -> Result<()> {
     let wrong_epoch = ResponseError::InvalidShareSessionEpoch.code();
     ensure!(answer.error_code == wrong_epoch, "{answer:?}");
 
-    // Such an error is told at once, but not again and again.
+    // Such an error is returned immediately the first time, and delayed after that.
     let mut other = Member::connect(at, TOPIC, "g", "other").await?;
     other.topic = Uuid::from_u128(7);
     let waits = |member: &Member| ShareFetchRequest {
@@ -228,9 +231,9 @@ async fn requests_are_refused_as_kafka_refuses_them() -> Result<()> {
         .await?
         .fetch(Vec::new())
         .await?;
-    // That one's connection is closed, and its session ends.
+    // That member's connection is now closed, which ends its session.
     let mut third = Member::connect(at, TOPIC, "g", "3").await?;
-    wait::until("room for a session", RECOVERY_LIMIT, async || {
+    wait::until("a free session slot", RECOVERY_LIMIT, async || {
         let request = third.request(Vec::new());
         Ok((third.send(&request).await?.error_code == 0).then_some(()))
     })
@@ -242,7 +245,7 @@ async fn requests_are_refused_as_kafka_refuses_them() -> Result<()> {
     ensure!(answer.error_code == too_many, "{answer:?}");
     ensure!(
         began.elapsed() >= Duration::from_millis(300),
-        "the client would ask at once"
+        "an immediate error would make the client spin"
     );
     Ok(())
 }
@@ -252,7 +255,7 @@ async fn what_a_member_does_not_finish_goes_to_another() -> Result<()> {
     let cluster = start().await?;
     let at = cluster.broker(1).kafka;
     let mut wire = Wire::connect(at).await?;
-    // From half the limit on there are fewer records at a time.
+    // From half the delivery limit on, fewer records are acquired at a time.
     begin(&cluster, "g", &[("share.delivery.count.limit", "10")]).await?;
     begin(
         &cluster,
@@ -262,7 +265,7 @@ async fn what_a_member_does_not_finish_goes_to_another() -> Result<()> {
     .await?;
     write(&mut wire, 2).await?;
 
-    // A broken connection, also one whose client waits for more.
+    // A closed connection releases its records, even during a long poll.
     let mut ann = Member::connect(at, TOPIC, "g", "ann").await?;
     expect(&ann.fetch(Vec::new()).await?, &[(0, 1, 1)])?;
     let waiting = ShareFetchRequest {
@@ -276,15 +279,15 @@ async fn what_a_member_does_not_finish_goes_to_another() -> Result<()> {
     drop(ann);
     expect(&ben.fetch_in(20_000).await?, &[(0, 1, 2)])?;
 
-    // A new session of the same member, by another connection. The end of the first one does not
-    // end it.
+    // The same member opens a new session on another connection. Closing the first connection does
+    // not end the new session.
     let mut again = Member::connect(at, TOPIC, "g", "ben").await?;
     expect(&again.fetch(Vec::new()).await?, &[(0, 1, 3)])?;
     let request = ben.request(Vec::new());
     let answer = ben.send(&request).await?;
     ensure!(answer.error_code != 0, "{answer:?}");
     drop(ben);
-    // Who waits for new records gets them at once.
+    // A waiting member acquires new records immediately.
     let waits = tokio::spawn(async move {
         let records = again.fetch_in(20_000).await;
         (again, records)
@@ -295,7 +298,7 @@ async fn what_a_member_does_not_finish_goes_to_another() -> Result<()> {
     let (_, error) = again.acknowledge(vec![said(0, 2, ACCEPT)]).await?;
     ensure!(error == 0, "{error}");
 
-    // The end of a lock.
+    // Lock expiry.
     let mut first = Member::connect(at, TOPIC, "short", "first").await?;
     expect(&first.fetch(Vec::new()).await?, &[(0, 2, 1)])?;
     let mut second = Member::connect(at, TOPIC, "short", "second").await?;
@@ -318,7 +321,7 @@ async fn who_waits_for_much_keeps_nothing_from_others() -> Result<()> {
     let mut wire = Wire::connect(at).await?;
     begin(&cluster, "g", &[]).await?;
     let mut ann = Member::connect(at, TOPIC, "g", "ann").await?;
-    // The first answer speaks of partitions that have nothing, later ones do not.
+    // The first response includes partitions without records. Later responses omit them.
     for is_first in [true, false] {
         let request = ann.request(Vec::new());
         let answer = ann.send(&request).await?;
@@ -340,12 +343,12 @@ async fn who_waits_for_much_keeps_nothing_from_others() -> Result<()> {
     expect(&handed(&waits.await??)?, &[(1, 1, 1)])?;
     ensure!(
         began.elapsed() < Duration::from_secs(25),
-        "it did not have to wait on"
+        "the fetch waited although `min_bytes` was reached"
     );
     Ok(())
 }
 
-/// It could not be sent what it would be handed.
+/// The broker could not send it the records that it would acquire.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_beyond_its_quota_is_handed_nothing() -> Result<()> {
     let cluster = start().await?;
@@ -367,7 +370,7 @@ async fn a_member_beyond_its_quota_is_handed_nothing() -> Result<()> {
     let answer = ann.send(&request).await?;
     ensure!(answer.throttle_time_ms > 10_000, "{answer:?}");
     expect(&handed(&answer)?, &[(0, 0, 1)])?;
-    // The same client by another connection: that one is read.
+    // The same client on another connection, which is not muted.
     let mut ben = Member::connect(at, TOPIC, "g", "ben").await?;
     let request = ben.request(Vec::new());
     let answer = ben.send(&request).await?;
@@ -376,7 +379,7 @@ async fn a_member_beyond_its_quota_is_handed_nothing() -> Result<()> {
     admin.alter_quotas(&entity, &limits(None), false).await?;
     let mut third = Member::connect(at, TOPIC, "g", "third").await?;
     let got = third.fetch_in(20_000).await?;
-    // For the first time: nobody has had it.
+    // The delivery count is 1, so the record was never acquired before.
     expect(&got, &[(1, 1, 1)])
 }
 
@@ -401,7 +404,7 @@ async fn the_next_leader_knows_who_has_what() -> Result<()> {
     let mut eve = Member::connect(at, TOPIC, "g", "eve").await?;
     expect(&eve.fetch(Vec::new()).await?, &[(6, 8, 1)])?;
 
-    // Who asks another broker is told who leads, and where.
+    // Other brokers respond with the leader's ID and address.
     let mut elsewhere = Vec::new();
     for other in cluster.brokers.iter().filter(|other| other.id != leader) {
         let mut eve = Member::connect(other.kafka, TOPIC, "g", "eve").await?;
@@ -420,23 +423,23 @@ async fn the_next_leader_knows_who_has_what() -> Result<()> {
     }
 
     cluster.broker_mut(leader).kill()?;
-    let what = "the next leader hands out";
+    let what = "the new leader serves share fetches";
     let (next, mut ben, mut ann) = wait::until(what, RECOVERY_LIMIT, async || {
         let next = topics::leader_of(&cluster, TOPIC, 0).await?;
-        ensure!(next != leader, "still the dead one");
+        ensure!(next != leader, "the killed broker is still the leader");
         let at = cluster.broker(next).kafka;
         let mut ben = Member::connect(at, TOPIC, "g", "ben").await?;
-        // They are another's, still.
+        // The records are still acquired by other members.
         expect(&ben.fetch(Vec::new()).await?, &[])?;
         let ann = Member::connect(at, TOPIC, "g", "ann").await?;
         Ok(Some((next, ben, ann)))
     })
     .await?;
-    // A new session gives back what its member had of the leader before.
+    // A new session releases the records that its member acquired from the previous leader.
     expect(&ann.fetch(Vec::new()).await?, &[(3, 5, 2)])?;
-    // So does one from before, in which the partition could not be served.
+    // So does an existing session in which the partition could not be served before.
     let eve = elsewhere.iter_mut().find(|(id, _)| *id == next);
-    let (_, eve) = eve.context("a session with the next leader")?;
+    let (_, eve) = eve.context("no session with the new leader")?;
     expect(&eve.fetch(Vec::new()).await?, &[(6, 8, 2)])?;
     expect(&ben.fetch(Vec::new()).await?, &[])
 }

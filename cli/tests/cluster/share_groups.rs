@@ -1,4 +1,4 @@
-//! Share groups and what an administrator does with them, through the death of their coordinator.
+//! Administration of share groups, across a coordinator failover.
 
 use std::collections::BTreeMap;
 
@@ -26,11 +26,14 @@ fn assigned(reply: &ShareGroupHeartbeatResponse) -> usize {
     topics.map(|topic| topic.partitions.len()).sum()
 }
 
-/// Where the group begins in each partition, as its coordinator tells.
+/// Returns the group's start offset in each partition, as reported by its coordinator.
 async fn starts(cluster: &Cluster) -> Result<BTreeMap<i32, i64>> {
     let mut wire = Wire::connect(group::coordinator(cluster, GROUP).await?.kafka).await?;
     let response = wire.call(&all_offsets(GROUP), 1).await?;
-    let described = response.groups.first().context("the group")?;
+    let described = response
+        .groups
+        .first()
+        .context("group missing from the response")?;
     ensure!(described.error_code == 0, "{described:?}");
     let partitions = described.topics.iter().flat_map(|topic| &topic.partitions);
     let partitions = partitions.map(|p| {
@@ -64,7 +67,7 @@ async fn an_administrator_moves_and_deletes_a_group_wherever_it_is() -> Result<(
     let nowhere = PARTITIONS.map(|partition| (partition, -1)).into();
     ensure!(starts(&cluster).await? == nowhere);
 
-    // Only a group without members is moved, by all leaders.
+    // Only an empty group can be reset. The reset reaches all partition leaders.
     let to_start = moving(GROUP, TOPIC, &PARTITIONS, 0);
     let refused = wire.call(&to_start, 0).await?;
     ensure!(refused.error_code == ResponseError::NonEmptyGroup.code());
@@ -75,11 +78,11 @@ async fn an_administrator_moves_and_deletes_a_group_wherever_it_is() -> Result<(
     let at_start: BTreeMap<i32, i64> = PARTITIONS.map(|partition| (partition, 0)).into();
     ensure!(starts(&cluster).await? == at_start);
 
-    // The next coordinator knows as much.
+    // The new coordinator reports the same offsets.
     let id = group::coordinator(&cluster, GROUP).await?.id;
     cluster.broker_mut(id).kill()?;
     wait::until("the next coordinator", RECOVERY_LIMIT, async || {
-        // Leaders may be moving as well.
+        // Partition leaders may be changing too.
         Ok((starts(&cluster).await.ok().as_ref() == Some(&at_start)).then_some(()))
     })
     .await?;
@@ -90,7 +93,7 @@ async fn an_administrator_moves_and_deletes_a_group_wherever_it_is() -> Result<(
     let deleted = wire.call(&delete, 2).await?;
     ensure!(deleted.results[0].error_code == 0, "{deleted:?}");
     ensure!(starts(&cluster).await?.is_empty() && types(&mut wire).await?.is_empty());
-    // Nothing is left in the partitions either: whoever comes next begins anew.
+    // The partitions keep no state either: a new member starts with uninitialized offsets.
     let joined = wire.call(&member(GROUP, "b", 0, TOPIC), VERSION).await?;
     ensure!(joined.error_code == 0, "{joined:?}");
     ensure!(starts(&cluster).await? == nowhere);
@@ -104,7 +107,7 @@ async fn without_the_feature_there_are_none() -> Result<()> {
     ensure!(level(&cluster, 1, feature).await?.0 == 2);
     ensure!(update(&cluster, feature, 0, DOWNGRADE, false).await? == 0);
     let broker = group::coordinator(&cluster, GROUP).await?;
-    wait::until("the level", RECOVERY_LIMIT, async || {
+    wait::until("the feature level is 0", RECOVERY_LIMIT, async || {
         Ok((level(&cluster, broker.id, feature).await?.0 == 0).then_some(()))
     })
     .await?;

@@ -1,4 +1,5 @@
-//! A replica that may lack acknowledged records never tells a consumer that the partition ends.
+//! A replica that may lack acknowledged records never reports the end of the partition to a
+//! consumer.
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
@@ -39,7 +40,7 @@ async fn append_to_all(cluster: &Cluster, brokers: &[BrokerId]) -> Result<()> {
     Ok(())
 }
 
-/// Waits until the broker reports the end of a partition that is not empty, and returns it.
+/// Waits until the broker reports the end offset of a non-empty partition, and returns it.
 async fn reported_end(wire: &mut Wire, partition: i32) -> Result<i64> {
     wait::until("the end of the partition", RECOVERY_LIMIT, async || {
         let end = fetch(wire, TOPIC, partition, 0).await?.high_watermark;
@@ -68,7 +69,8 @@ async fn a_broker_that_wakes_from_a_pause_reports_no_old_ends() -> Result<()> {
 
     cluster.broker(paused).pause()?;
     let others: Vec<BrokerId> = (1..=3).filter(|id| *id != paused).collect();
-    // This takes until the others have suspected the paused leader and elected another.
+    // This blocks until the other brokers have detected the paused leader's failure and elected a
+    // new one.
     append_to_all(&cluster, &others).await?;
     let topic = FetchTopic::default()
         .with_topic(topic_name(TOPIC))
@@ -81,7 +83,7 @@ async fn a_broker_that_wakes_from_a_pause_reports_no_old_ends() -> Result<()> {
     wire.send_frame(&frame).await?;
     cluster.broker(paused).resume()?;
 
-    let mut frame = wire.receive_frame().await?.context("a response")?;
+    let mut frame = wire.receive_frame().await?.context("no response")?;
     let response = Wire::decode::<FetchRequest>(&mut frame, VERSION, id)?;
     ensure!(response.responses[0].partitions.len() == PARTITIONS as usize);
     for data in &response.responses[0].partitions {
@@ -89,7 +91,7 @@ async fn a_broker_that_wakes_from_a_pause_reports_no_old_ends() -> Result<()> {
         let is_refused = data.error_code == ResponseError::NotLeaderOrFollower.code();
         ensure!(has_records || is_refused, "{data:?}");
     }
-    // It reports ends again once it has caught up.
+    // The broker reports end offsets again once it has caught up.
     for partition in 0..PARTITIONS {
         ensure!(reported_end(&mut wire, partition).await? >= 2);
     }

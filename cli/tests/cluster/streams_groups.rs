@@ -1,4 +1,4 @@
-//! A streams group (KIP-1071) and the death of its coordinator; `tidelog group` shows its tasks.
+//! A streams group (KIP-1071) survives a coordinator crash, and `tidelog group` shows its tasks.
 
 use anyhow::{Context, Result, ensure};
 use serde_json::json;
@@ -56,15 +56,15 @@ async fn tasks_stay_where_they_are_when_the_coordinator_dies() -> Result<()> {
         "{text}"
     );
 
-    // Its own topic is there, as large as the source.
+    // The changelog topic exists, with as many partitions as the source topic.
     let topics = run(&bootstrap, &["topic", "describe", "words-state-changelog"])?;
     ensure!(!topics.is_empty());
-    // Who brings another application is refused while there are members.
+    // A member with a different topology is rejected while the group has members.
     let mut other = application("words", "you", &source);
-    let topology = other.topology.as_mut().context("a topology")?;
+    let topology = other.topology.as_mut().context("no topology")?;
     topology.subtopologies[0].state_changelog_topics.clear();
     let refused = wire.call(&other, 1).await?;
-    let message = refused.error_message.context("no reason")?;
+    let message = refused.error_message.context("no error message")?;
     ensure!(refused.error_code != 0 && message.contains("stop all members"));
     Ok(())
 }

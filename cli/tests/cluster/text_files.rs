@@ -1,4 +1,4 @@
-//! Files as editors on other systems save them: with a byte order mark, in UTF-16, with CRLF.
+//! Input files with a byte order mark, UTF-16 encoding or CRLF line endings.
 
 use anyhow::{Context, Result, ensure};
 use std::path::Path;
@@ -16,7 +16,7 @@ fn save(folder: &TempDir, name: &str, text: &str, is_utf16: bool) -> Result<Stri
     };
     let path = folder.path().join(name);
     std::fs::write(&path, bytes)?;
-    Ok(path.to_str().context("a UTF-8 path")?.to_owned())
+    Ok(path.to_str().context("path is not UTF-8")?.to_owned())
 }
 
 async fn one_broker() -> Result<Cluster> {
@@ -48,7 +48,8 @@ async fn every_line_of_an_offsets_file_is_planned_or_reported() -> Result<()> {
     Ok(())
 }
 
-/// Each password is written by one reader and checked against a plain file by the other.
+/// Each password is set through one file reader, and verified against a plain file through the
+/// other.
 #[tokio::test(flavor = "multi_thread")]
 async fn passwords_certificates_and_profiles_are_read_in_any_encoding() -> Result<()> {
     let (mut cluster, folder) = (one_broker().await?, TempDir::new()?);

@@ -1,4 +1,4 @@
-//! Listeners with TLS beside plain ones, with certificates that are replaced meanwhile.
+//! TLS listeners alongside plaintext ones, with certificate rotation.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -20,7 +20,7 @@ use super::RECOVERY_LIMIT;
 
 const TOPIC: &str = "encrypted";
 const PARTITIONS: i32 = 3;
-/// In seconds since 1970.
+/// Unix time in seconds.
 const NEW_YEAR_2080: i64 = 3_471_292_800;
 const EXPIRY: &str = "tidelog_tls_certificate_expiry_timestamp_seconds{listener=\"SSL\"} ";
 
@@ -28,7 +28,7 @@ fn keystore(broker: &Broker) -> PathBuf {
     broker.config_path.with_extension("pem")
 }
 
-/// Gives the broker a second listener at its next start, for whoever has a certificate.
+/// Adds a mutual TLS listener, which takes effect at the broker's next start.
 fn add_listener(broker: &Broker, port: u16, authority: &Authority) -> Result<SocketAddr> {
     let encrypted = SocketAddr::from(([127, 0, 0, 2], port));
     let own = authority.certify(&format!("broker-{}", broker.id))?;
@@ -52,7 +52,7 @@ fn add_listener(broker: &Broker, port: u16, authority: &Authority) -> Result<Soc
     Ok(encrypted)
 }
 
-/// Writes numbers until it is told to stop.
+/// Produces numbers until it is stopped.
 struct Writer {
     written: Arc<AtomicU64>,
     stop: Arc<AtomicBool>,
@@ -84,7 +84,7 @@ impl Writer {
     async fn goes_on(&self) -> Result<()> {
         let wanted = self.written.load(Ordering::Relaxed) + 50;
         wait::until("50 more records", RECOVERY_LIMIT, async || {
-            ensure!(!self.task.is_finished(), "the writer has given up");
+            ensure!(!self.task.is_finished(), "the writer has failed");
             Ok((self.written.load(Ordering::Relaxed) >= wanted).then_some(()))
         })
         .await
@@ -108,14 +108,18 @@ fn tls(authorities: &str, own: &Certified) -> Result<TlsConfig> {
     Ok(TlsConfig::with_identity(parts[0], parts[1], parts[2])?)
 }
 
-/// `tidelog` with a profile for these addresses.
+/// Runs `tidelog` with a TLS profile for the bootstrap addresses `encrypted`.
 fn by_profile(
     cluster: &Cluster,
     encrypted: &str,
     own: &Certified,
     args: &[&str],
 ) -> Result<Output> {
-    let folder = cluster.broker(1).config_path.parent().context("a folder")?;
+    let folder = cluster
+        .broker(1)
+        .config_path
+        .parent()
+        .context("the config path has no parent")?;
     let file = |name: &str, text: &str| -> Result<String> {
         fs::write(folder.join(name), text)?;
         Ok(folder.join(name).display().to_string())
@@ -156,7 +160,7 @@ async fn encrypted_listeners_go_on_through_new_certificates_and_a_killed_broker(
     let writer = Writer::start(client).await?;
     writer.goes_on().await?;
 
-    // Another authority vouches for the brokers from now on, and one of them is dead meanwhile.
+    // Rotate the brokers' certificates to another CA while one broker is down.
     cluster.broker_mut(3).kill()?;
     for broker in &cluster.brokers {
         let new = next.certify_for("broker", 2020..2080)?;
@@ -176,10 +180,10 @@ async fn encrypted_listeners_go_on_through_new_certificates_and_a_killed_broker(
     second.goes_on().await?;
     let written = writer.finish().await? + second.finish().await?;
 
-    // The plain listener has all of it.
+    // All records are visible through the plaintext listener.
     let mut found = 0;
     for partition in 0..PARTITIONS {
-        found += wait::until("the end", RECOVERY_LIMIT, async || {
+        found += wait::until("the end offset", RECOVERY_LIMIT, async || {
             let leader = topics::leader_of(&cluster, TOPIC, partition).await?;
             let at = cluster.broker(leader).kafka;
             Ok(Some(read::leaders_end_offset(at, TOPIC, partition).await?))
@@ -188,7 +192,11 @@ async fn encrypted_listeners_go_on_through_new_certificates_and_a_killed_broker(
     }
     ensure!(found == i64::try_from(written)?, "{found} of {written}");
 
-    let folder = cluster.broker(1).config_path.parent().context("a folder")?;
+    let folder = cluster
+        .broker(1)
+        .config_path
+        .parent()
+        .context("the config path has no parent")?;
     fs::write(folder.join("ca.pem"), next.pem())?;
     let listed = by_profile(&cluster, &bootstrap, &ann, &["topic", "list"])?;
     let printed = String::from_utf8(listed.stdout)?;
@@ -199,7 +207,7 @@ async fn encrypted_listeners_go_on_through_new_certificates_and_a_killed_broker(
     wrong_clients_are_refused(&cluster, &authority, encrypted[0]).await
 }
 
-/// Each is logged once.
+/// Each rejection is logged once.
 async fn wrong_clients_are_refused(
     cluster: &Cluster,
     authority: &Authority,

@@ -28,9 +28,9 @@ async fn tokens_are_created_listed_renewed_and_expired() -> Result<()> {
         "--max-lifetime",
         "3d",
     ])?;
-    let id = token["id"].as_str().context("an ID")?;
-    let secret = token["secret"].as_str().context("a secret")?;
-    let issued_ms = token["issued_ms"].as_i64().context("a time")?;
+    let id = token["id"].as_str().context("no token ID")?;
+    let secret = token["no secret"].as_str().context("a secret")?;
+    let issued_ms = token["issued_ms"].as_i64().context("no issue time")?;
     ensure!(
         token["renewable_until_ms"] == issued_ms + 3 * 86_400_000,
         "{token}"
@@ -47,7 +47,7 @@ async fn tokens_are_created_listed_renewed_and_expired() -> Result<()> {
     ensure!(listed.contains(id) && listed.contains("cid") && !listed.contains(secret));
 
     let renewed = as_json(&["token", "renew", id, "--period", "2h"])?;
-    let lifetime_ms = renewed["expires_ms"].as_i64().context("a time")? - issued_ms;
+    let lifetime_ms = renewed["expires_ms"].as_i64().context("no expiry time")? - issued_ms;
     ensure!((7_200_000..86_400_000).contains(&lifetime_ms), "{renewed}");
     let expire = ["token", "expire", id];
     let error = refused(&expire, run("bob", &expire)?)?;

@@ -1,5 +1,5 @@
-//! Tokens in place of passwords: delegation tokens, which the cluster makes itself, and those of an
-//! identity provider.
+//! Token authentication: delegation tokens issued by the cluster, and OAuth tokens of an identity
+//! provider.
 
 use std::fs;
 use std::time::Duration;
@@ -18,13 +18,13 @@ use tidelog_tests::{Cluster, wait};
 
 use super::RECOVERY_LIMIT;
 
-/// Keys of an identity provider, and tokens of `ann` that they have signed.
+/// Keys of an identity provider, and tokens for `ann` signed with them.
 const KNOWN: &str = include_str!("../../../broker/src/security/bearer/known.json");
 
-/// A broker with rules. Whoever comes in without a login is a super user, and so is `ann`.
+/// A broker with an authorizer. The anonymous user and `ann` are super users.
 struct Doors {
     cluster: Cluster,
-    /// Where clients log in.
+    /// Address of the SASL listener.
     login: String,
     root: Admin,
 }
@@ -49,7 +49,7 @@ impl Doors {
         let mut cluster = Cluster::start_with(options).await?;
         cluster.broker_mut(1).kill()?;
         let broker = cluster.broker(1);
-        // Nobody else listens at that port there.
+        // The broker's peer port is unused on this second loopback address.
         let login = format!("127.0.0.2:{}", broker.peer.port());
         let keys = broker.config_path.with_extension("json");
         let known: serde_json::Value = serde_json::from_str(KNOWN)?;
@@ -79,7 +79,7 @@ impl Doors {
         Admin::new(client.with_sasl(sasl)).await
     }
 
-    /// A user with a password, logged in by it.
+    /// Creates a SCRAM user, and returns a client authenticated as that user.
     async fn user(&self, name: &str) -> Result<Admin> {
         let credential = ScramCredential::new(ScramHash::Sha256);
         self.root.set_password(name, "secret", credential).await?;
@@ -88,7 +88,7 @@ impl Doors {
     }
 }
 
-/// Only a super user may make topics.
+/// Only a super user may create topics.
 async fn is_super_user(admin: &Admin) -> bool {
     let new = NewTopic {
         name: "new".to_owned(),
@@ -121,7 +121,7 @@ async fn a_delegation_token_lets_in_as_its_owner_until_its_end() -> Result<()> {
     for hash in [ScramHash::Sha256, ScramHash::Sha512] {
         let sasl = Sasl::delegation_token(hash, &*token.id, &token.hmac);
         let delegate = doors.enter(sasl).await?;
-        ensure!(is_super_user(&delegate).await, "it acts for ann");
+        ensure!(is_super_user(&delegate).await, "the token must act as ann");
         let another = delegate.create_delegation_token(&Default::default()).await;
         ensure!(code(another) == Some(ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED));
     }
@@ -131,7 +131,7 @@ async fn a_delegation_token_lets_in_as_its_owner_until_its_end() -> Result<()> {
         .await;
     ensure!(code(nobody) == Some(ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED));
 
-    // Whom it concerns.
+    // Only the owner and the renewers can see the token.
     let seen = bob.describe_delegation_tokens(None).await?;
     ensure!(seen == [token.clone()], "{seen:?}");
     ensure!(eve.describe_delegation_tokens(None).await?.is_empty());
@@ -148,13 +148,13 @@ async fn a_delegation_token_lets_in_as_its_owner_until_its_end() -> Result<()> {
     let sooner = bob.renew_delegation_token(&token.hmac, hour).await?;
     ensure!(
         sooner < token.expires_ms,
-        "an hour from now is before tomorrow"
+        "renewing for an hour must shorten the default lifetime"
     );
     let far = Some(Duration::from_secs(u64::from(u32::MAX)));
     let latest = ann.expire_delegation_token(&token.hmac, far).await?;
     ensure!(
         latest == token.ends_ms,
-        "{latest} is beyond its longest life"
+        "{latest} is not the token's maximum lifetime"
     );
     ann.expire_delegation_token(&token.hmac, None).await?;
     let refused = doors.enter(token.sasl()).await;
@@ -164,13 +164,16 @@ async fn a_delegation_token_lets_in_as_its_owner_until_its_end() -> Result<()> {
         refused.err()
     );
 
-    // Until somebody removes it, an expired one is told from one that never was.
+    // Until cleanup removes it, an expired token gives a different error than an unknown one.
     let mut told = None;
     for _ in 0..10 {
         let token = renewable(&ann, "bob").await?;
         let now = Some(Duration::ZERO);
         ann.expire_delegation_token(&token.hmac, now).await?;
-        ensure!(doors.enter(token.sasl()).await.is_err(), "its time is over");
+        ensure!(
+            doors.enter(token.sasl()).await.is_err(),
+            "an expired token authenticated"
+        );
         told = code(bob.renew_delegation_token(&token.hmac, None).await);
         if told == Some(ErrorCode::DELEGATION_TOKEN_EXPIRED) {
             break;
@@ -200,7 +203,8 @@ async fn a_token_of_an_identity_provider_lets_in_whom_it_names() -> Result<()> {
         doors.enter(sasl).await
     };
 
-    // One that is refused counts, although its client leaves before the login has failed.
+    // A rejected token is counted even if the client disconnects before the failed exchange
+    // completes.
     let mut wire = Wire::connect(doors.login.parse()?).await?;
     let mechanism = StrBytes::from_static_str("OAUTHBEARER");
     let begin = SaslHandshakeRequest::default().with_mechanism(mechanism);
@@ -210,20 +214,31 @@ async fn a_token_of_an_identity_provider_lets_in_whom_it_names() -> Result<()> {
     ensure!(!wire.call(&proof, 2).await?.auth_bytes.is_empty());
     drop(wire);
     let http = doors.cluster.broker(1).http;
-    wait::until("a refusal", RECOVERY_LIMIT, async || {
-        let (_, metrics) = http_get(http, "/metrics").await?;
-        let counted = "tidelog_refused_logins_total{listener=\"SASL_PLAINTEXT\"} 1\n";
-        Ok(metrics.contains(counted).then_some(()))
-    })
+    wait::until(
+        "a failed authentication in the metrics",
+        RECOVERY_LIMIT,
+        async || {
+            let (_, metrics) = http_get(http, "/metrics").await?;
+            let counted = "tidelog_refused_logins_total{listener=\"SASL_PLAINTEXT\"} 1\n";
+            Ok(metrics.contains(counted).then_some(()))
+        },
+    )
     .await?;
 
     for (algorithm, token) in tokens {
-        let admin = enter(token.as_str().context("text")?).await;
+        let admin = enter(token.as_str().context("the token is not a string")?).await;
         let admin = admin.with_context(|| algorithm.clone())?;
-        ensure!(is_super_user(&admin).await, "it is ann's");
+        ensure!(
+            is_super_user(&admin).await,
+            "the token must authenticate as ann"
+        );
     }
-    let good = tokens["ES256"].as_str().context("text")?;
-    let (signed, _) = good.rsplit_once('.').context("a signature")?;
+    let good = tokens["ES256"]
+        .as_str()
+        .context("the token is not a string")?;
+    let (signed, _) = good
+        .rsplit_once('.')
+        .context("the token has no signature")?;
     let refused = enter(&format!("{signed}.")).await;
     ensure!(
         matches!(refused, Err(Error::Authentication { .. })),

@@ -1,4 +1,4 @@
-//! What Kafka's own tools, MirrorMaker 2 and Terraform ask for, and the answers they count on.
+//! Requests of Kafka's own tools, MirrorMaker 2 and Terraform, and the responses that they rely on.
 
 use std::collections::BTreeMap;
 
@@ -47,7 +47,7 @@ fn code(error: ResponseError) -> i16 {
     error.code()
 }
 
-/// Error code and message of a topic made with these settings.
+/// Creates a topic with `settings`, and returns the error code and message.
 async fn create(wire: &mut Wire, name: &str, settings: &[(&str, &str)]) -> Result<(i16, String)> {
     let configs = settings.iter().map(|(name, value)| {
         CreatableTopicConfig::default()
@@ -63,7 +63,10 @@ async fn create(wire: &mut Wire, name: &str, settings: &[(&str, &str)]) -> Resul
         .with_timeout_ms(10_000)
         .with_topics(vec![topic]);
     let response = wire.call(&request, 7).await?;
-    let answer = response.topics.first().context("an answer")?;
+    let answer = response
+        .topics
+        .first()
+        .context("no result in the response")?;
     let message = answer.error_message.as_deref().unwrap_or_default();
     Ok((answer.error_code, message.to_owned()))
 }
@@ -76,7 +79,8 @@ async fn start(brokers: BrokerId) -> Result<Cluster> {
     Cluster::start_with(options).await
 }
 
-/// Error code and message of changes to one resource: name, operation, value.
+/// Applies `(name, operation, value)` changes to one resource, and returns the error code and
+/// message.
 pub(super) async fn alter(
     wire: &mut Wire,
     kind: i8,
@@ -95,12 +99,15 @@ pub(super) async fn alter(
         .with_configs(configs.collect());
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
     let response = wire.call(&request, 1).await?;
-    let answer = response.responses.first().context("an answer")?;
+    let answer = response
+        .responses
+        .first()
+        .context("no result in the response")?;
     let message = answer.error_message.as_deref().unwrap_or_default();
     Ok((answer.error_code, message.to_owned()))
 }
 
-/// Value and source of every setting of a resource.
+/// Returns the value and source of every config of a resource.
 async fn settings(
     wire: &mut Wire,
     kind: i8,
@@ -112,7 +119,10 @@ async fn settings(
         .with_configuration_keys(None);
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
     let response = wire.call(&request, 4).await?;
-    let described = response.results.first().context("an answer")?;
+    let described = response
+        .results
+        .first()
+        .context("no result in the response")?;
     ensure!(described.error_code == 0, "{described:?}");
     let settings = described.configs.iter().map(|config| {
         let value = config.value.as_ref().map(ToString::to_string);
@@ -121,8 +131,8 @@ async fn settings(
     Ok(settings.collect())
 }
 
-/// MirrorMaker 2 sends a deletion for each setting that its source has by default, known here or
-/// not.
+/// MirrorMaker 2 sends a deletion for each config that has its default value at the source, whether
+/// or not Tidelog knows it.
 #[tokio::test(flavor = "multi_thread")]
 async fn deleting_what_is_not_set_does_nothing() -> Result<()> {
     let cluster = start(1).await?;
@@ -150,7 +160,7 @@ async fn deleting_what_is_not_set_does_nothing() -> Result<()> {
         let found = settings(&mut wire, kind, resource).await?;
         let found = found.get(name).and_then(|(value, _)| value.as_deref());
         ensure!(found == Some(value), "{resource}: {found:?}");
-        // Setting what there is not stays an error, and so does a value that is missing.
+        // Setting an unknown config is still an error, and so is a missing value.
         let changes = [("no.such.config", SET, Some("1"))];
         let (error, message) = alter(&mut wire, kind, resource, &changes).await?;
         ensure!(error == code(ResponseError::InvalidConfig), "{message}");
@@ -160,7 +170,7 @@ async fn deleting_what_is_not_set_does_nothing() -> Result<()> {
     Ok(())
 }
 
-/// What Terraform, Ansible and copies of Kafka's topics send.
+/// Topic configs that Terraform, Ansible and tools that copy Kafka topics send.
 #[tokio::test(flavor = "multi_thread")]
 async fn topics_take_the_settings_kafkas_have() -> Result<()> {
     let cluster = start(1).await?;
@@ -197,7 +207,7 @@ async fn topics_take_the_settings_kafkas_have() -> Result<()> {
     Ok(())
 }
 
-/// `kafka-transactions` with `--broker-id` asks that broker, whoever leads.
+/// `kafka-transactions --broker-id` queries the given broker, whether or not it is the leader.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_replica_describes_its_producers() -> Result<()> {
     let cluster = start(3).await?;
@@ -210,11 +220,11 @@ async fn every_replica_describes_its_producers() -> Result<()> {
     let request = DescribeProducersRequest::default().with_topics(vec![topic]);
     for broker in &cluster.brokers {
         let mut wire = Wire::connect(broker.kafka).await?;
-        // A follower may have the record a moment later than its leader.
+        // A follower may receive the record shortly after its leader.
         let begun = wait::until("the open transaction", RECOVERY_LIMIT, async || {
             let response = wire.call(&request, 0).await?;
             let partition = response.topics.first().and_then(|t| t.partitions.first());
-            let partition = partition.context("a partition")?;
+            let partition = partition.context("no partition in the response")?;
             ensure!(partition.error_code == 0, "{partition:?}");
             let producers = partition.active_producers.iter();
             let mut own = producers.filter(|p| p.producer_id.0 == producer.producer_id);
@@ -226,8 +236,8 @@ async fn every_replica_describes_its_producers() -> Result<()> {
     Ok(())
 }
 
-/// What `kafka-reassign-partitions --execute --throttle` does before it moves anything, and
-/// `--verify` afterwards.
+/// The config changes of `kafka-reassign-partitions --execute --throttle` before a reassignment,
+/// and of `--verify` after it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_move_with_kafkas_throttles_begins_and_ends() -> Result<()> {
     let cluster = start(2).await?;
@@ -262,7 +272,7 @@ async fn a_move_with_kafkas_throttles_begins_and_ends() -> Result<()> {
     }
     let codes = reassign_of(&cluster, 1, "heavy", &[(0, Some(vec![2]))]).await?;
     ensure!(codes == [0], "{codes:?}");
-    wait::until("the end of the move", RECOVERY_LIMIT, async || {
+    wait::until("the reassignment completes", RECOVERY_LIMIT, async || {
         Ok(under_way(&cluster, 1).await?.is_empty().then_some(()))
     })
     .await?;
@@ -364,11 +374,11 @@ async fn a_setting_in_coarser_units_leaves_the_finer_ones_empty() -> Result<()> 
     Ok(())
 }
 
-/// Without an authorizer everybody may do everything, which Kafka says when it is asked.
+/// Without an authorizer, Kafka reports all operations as authorized.
 #[tokio::test(flavor = "multi_thread")]
 async fn authorized_operations_are_all_there_are() -> Result<()> {
     const NOT_ASKED: i32 = i32::MIN;
-    // Read, write, create, delete, alter, describe, and both of configs.
+    // Read, Write, Create, Delete, Alter, Describe, DescribeConfigs and AlterConfigs.
     const OF_TOPIC: i32 = 0b1101_1111_1000;
     const OF_GROUP: i32 = 0b1101_0100_1000;
     const OF_CLUSTER: i32 = 0b1_1111_1010_0000;
@@ -376,7 +386,7 @@ async fn authorized_operations_are_all_there_are() -> Result<()> {
     topics::create(&cluster, "open", 1, 1).await?;
     let mut wire = Wire::connect(cluster.broker(1).kafka).await?;
     let expected = |asked, all| if asked { all } else { NOT_ASKED };
-    // Whoever asks for the coordinator first has its topic made.
+    // The first FindCoordinator request creates the offsets topic.
     let find = FindCoordinatorRequest::default().with_coordinator_keys(vec![text("nobody")]);
     wire.call(&find, 4).await?;
     for asked in [false, true] {
@@ -390,7 +400,10 @@ async fn authorized_operations_are_all_there_are() -> Result<()> {
                 .clone()
                 .with_include_cluster_authorized_operations(asked && version == 8);
             let response = wire.call(&request, version).await?;
-            let topic = response.topics.first().context("a topic")?;
+            let topic = response
+                .topics
+                .first()
+                .context("no topic in the response")?;
             ensure!(topic.topic_authorized_operations == of_topic, "{topic:?}");
             let found = response.cluster_authorized_operations;
             ensure!(version == 13 || found == of_cluster, "{response:?}");
@@ -404,10 +417,13 @@ async fn authorized_operations_are_all_there_are() -> Result<()> {
         let request = DescribeGroupsRequest::default()
             .with_groups(vec![GroupId(text("nobody"))])
             .with_include_authorized_operations(asked);
-        // Before version 6 a group that is not there is dead, and no error.
+        // Before version 6, an unknown group is reported as `Dead` without an error.
         wait::until("the group's coordinator", RECOVERY_LIMIT, async || {
             let response = wire.call(&request, 5).await?;
-            let group = response.groups.first().context("a group")?;
+            let group = response
+                .groups
+                .first()
+                .context("no group in the response")?;
             let found = group.authorized_operations;
             ensure!(group.error_code != 0 || found == expected(asked, OF_GROUP));
             Ok((group.error_code == 0).then_some(()))
@@ -417,17 +433,23 @@ async fn authorized_operations_are_all_there_are() -> Result<()> {
             .with_group_ids(vec![GroupId(text("nobody"))])
             .with_include_authorized_operations(asked);
         let response = wire.call(&request, 1).await?;
-        let group = response.groups.first().context("a group")?;
+        let group = response
+            .groups
+            .first()
+            .context("no group in the response")?;
         ensure!(group.error_code != 0 && group.authorized_operations == NOT_ASKED);
     }
     let request = DescribeTopicPartitionsRequest::default().with_response_partition_limit(10);
     let response = wire.call(&request, 0).await?;
-    let topic = response.topics.first().context("a topic")?;
+    let topic = response
+        .topics
+        .first()
+        .context("no topic in the response")?;
     ensure!(topic.topic_authorized_operations == OF_TOPIC, "{topic:?}");
     Ok(())
 }
 
-/// Some clients take any message for an error.
+/// Some clients treat any non-null message as an error.
 #[tokio::test(flavor = "multi_thread")]
 async fn success_has_no_message() -> Result<()> {
     let cluster = start(1).await?;
@@ -440,7 +462,10 @@ async fn success_has_no_message() -> Result<()> {
         .with_timeout_ms(10_000)
         .with_topics(vec![topic]);
     let response = wire.call(&request, 7).await?;
-    let topic = response.topics.first().context("a topic")?;
+    let topic = response
+        .topics
+        .first()
+        .context("no topic in the response")?;
     ensure!(
         topic.error_code == 0 && topic.error_message.is_none(),
         "{topic:?}"
@@ -464,7 +489,7 @@ async fn success_has_no_message() -> Result<()> {
     Ok(())
 }
 
-/// By that name DescribeQuorum asks for the metadata.
+/// DescribeQuorum uses this name for the metadata log.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_topic_has_the_name_of_the_metadata() -> Result<()> {
     const NAME: &str = "__cluster_metadata";
@@ -473,18 +498,21 @@ async fn no_topic_has_the_name_of_the_metadata() -> Result<()> {
     let (error, message) = create(&mut wire, NAME, &[]).await?;
     ensure!(error == code(ResponseError::InvalidRequest), "{message}");
     ensure!(message == "Creation of internal topic __cluster_metadata is prohibited.");
-    // Nor when it is asked for.
+    // Auto-creation does not create it either.
     let asked = MetadataRequestTopic::default().with_name(Some(topic_name(NAME)));
     let request = MetadataRequest::default()
         .with_topics(Some(vec![asked]))
         .with_allow_auto_topic_creation(true);
     let response = wire.call(&request, 12).await?;
-    let topic = response.topics.first().context("a topic")?;
+    let topic = response
+        .topics
+        .first()
+        .context("no topic in the response")?;
     ensure!(topic.error_code == code(ResponseError::UnknownTopicOrPartition));
     Ok(())
 }
 
-/// `kafka-configs --entity-type broker-loggers`: what a broker logs changes while it runs.
+/// `kafka-configs --entity-type broker-loggers` changes log levels at run time.
 #[tokio::test(flavor = "multi_thread")]
 async fn levels_of_loggers_are_shown_and_changed() -> Result<()> {
     const LOGGER: &str = "tidelog_broker::kafka";
@@ -502,11 +530,11 @@ async fn levels_of_loggers_are_shown_and_changed() -> Result<()> {
     ensure!(found.get(LOGGER).cloned() == level("DEBUG"), "{found:?}");
     let log = || std::fs::read_to_string(&cluster.broker(1).log_path);
     ensure!(!log()?.contains("bytes too many"));
-    // Clients may send more than a request has.
+    // The broker tolerates trailing bytes after a request.
     let (_, body) = wire.encode(&MetadataRequest::default(), 12)?;
     wire.send_frame(&[&body[..], &[0; 3]].concat()).await?;
-    wire.receive_frame().await?.context("an answer")?;
-    wait::until("what was silent before", RECOVERY_LIMIT, async || {
+    wire.receive_frame().await?.context("no response")?;
+    wait::until("the debug message is logged", RECOVERY_LIMIT, async || {
         Ok(log()?.contains("bytes too many").then_some(()))
     })
     .await?;
@@ -533,7 +561,7 @@ async fn levels_of_loggers_are_shown_and_changed() -> Result<()> {
     Ok(())
 }
 
-/// What Kafka's brokers change while they run.
+/// Configs that Kafka brokers can change dynamically.
 #[tokio::test(flavor = "multi_thread")]
 async fn settings_of_a_running_broker_take_effect_at_once() -> Result<()> {
     let cluster = start(1).await?;
@@ -557,11 +585,14 @@ async fn settings_of_a_running_broker_take_effect_at_once() -> Result<()> {
         ensure!(found.get(name) == expected.as_ref(), "{name}: {found:?}");
     }
 
-    let threads = cluster.broker(1).pid().context("a process")?;
+    let threads = cluster
+        .broker(1)
+        .pid()
+        .context("the broker is not running")?;
     let threads = format!("/proc/{threads}/task");
     wait::until("two cleaners", RECOVERY_LIMIT, async || {
         let tasks = std::fs::read_dir(&threads)?.filter_map(Result::ok);
-        // A thread may have ended since.
+        // A thread may have exited in the meantime.
         let names = tasks.filter_map(|t| std::fs::read_to_string(t.path().join("comm")).ok());
         let cleaners = names.filter(|name| name.starts_with("cleaner-"));
         Ok((cleaners.count() == 2).then_some(()))

@@ -1,4 +1,4 @@
-//! `tidelog topic`, `group lag` and `profile` as a person types them, with one broker for all.
+//! `tidelog topic`, `group lag` and `profile` with typical user input. The cases share one broker.
 
 use std::fs;
 use std::process::{Command, Output, Stdio};
@@ -12,7 +12,7 @@ use tidelog_tests::{Cluster, ClusterOptions, cluster, dev};
 
 use super::operator_commands::{json, refused, run};
 
-/// What a command that succeeds prints, and what it says beside that.
+/// Runs a command that must succeed, and returns its stdout and stderr.
 fn told(bootstrap: &str, args: &[&str]) -> Result<(String, String)> {
     let output = dev::run(&[args, &["--bootstrap", bootstrap]].concat())?;
     let said = String::from_utf8(output.stderr)?;
@@ -127,7 +127,7 @@ fn names_are_patterns_or_exact(at: &str) -> Result<()> {
     ensure!(names(&[])? == ["orders", "payments"]);
     ensure!(names(&["o*", "nothing*"])? == ["orders"]);
     ensure!(names(&["payments"])? == ["payments"]);
-    // Shared options may stand before the command.
+    // Global options may precede the subcommand.
     let before = dev::run(&["-b", at, "--output=json", "topic", "describe", "*s"])?;
     ensure!(String::from_utf8(before.stdout)?.lines().count() == 2);
     let said = refused(at, &["topic", "delete", "*s"])?;
@@ -200,7 +200,7 @@ async fn what_waits_is_counted(at: &str) -> Result<()> {
         "{lags:?}"
     );
     let text = run(at, &["group", "lag"])?;
-    let worst = text.lines().nth(1).context("a group")?;
+    let worst = text.lines().nth(1).context("no group in the output")?;
     ensure!(
         worst.starts_with("fresh") && worst.ends_with("waiting-0"),
         "{text}"

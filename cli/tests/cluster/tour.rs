@@ -1,5 +1,5 @@
-//! The command line's tour, `docs/cli.md`, and the operators' pages, run line
-//! by line.
+//! Runs the commands in the CLI tour (`docs/cli.md`) and the operator pages, and checks their
+//! output.
 
 use anyhow::{Context, Result, ensure};
 use std::os::unix::fs::symlink;
@@ -8,14 +8,14 @@ use std::process::{Command, Stdio};
 use tempfile::TempDir;
 use tidelog_tests::{Cluster, ClusterOptions, cluster};
 
-/// A command and what the page says that it prints.
+/// A command and its documented output.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Step {
     pub command: String,
     pub expected: Vec<String>,
 }
 
-/// The steps of the page's `console` blocks.
+/// Parses the steps in the page's `console` blocks.
 pub(super) fn steps(page: &str) -> Vec<Step> {
     let mut steps: Vec<Step> = Vec::new();
     let mut inside = false;
@@ -35,8 +35,8 @@ pub(super) fn steps(page: &str) -> Vec<Step> {
     steps
 }
 
-/// Whether a printed line is the expected one. `…` stands for anything but nothing; the amount of
-/// blanks is not compared.
+/// Whether a printed line matches the expected one. `…` matches any non-empty text, and runs of
+/// whitespace are equivalent.
 pub(super) fn matches(expected: &str, printed: &str) -> bool {
     let one_blank = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
     let (expected, printed) = (one_blank(expected), one_blank(printed));
@@ -48,7 +48,7 @@ pub(super) fn matches(expected: &str, printed: &str) -> bool {
     let mut pieces = pieces.peekable();
     while let Some(piece) = pieces.next() {
         let at = if pieces.peek().is_none() {
-            // The last piece is the end of the line.
+            // The last piece must end the line.
             rest.ends_with(piece).then(|| rest.len() - piece.len())
         } else {
             let from = rest.chars().next().map_or(0, char::len_utf8);
@@ -62,10 +62,12 @@ pub(super) fn matches(expected: &str, printed: &str) -> bool {
     rest.is_empty()
 }
 
-/// Whether the command succeeds, and the lines it prints.
+/// Runs a shell command, and returns whether it succeeded and the lines that it printed.
 pub(super) fn run(command: &str, folder: &Path, bootstrap: &str) -> Result<(bool, Vec<String>)> {
     let binary = cluster::binary()?;
-    let beside = binary.parent().context("the binary's folder")?;
+    let beside = binary
+        .parent()
+        .context("the binary has no parent directory")?;
     let path = std::env::var("PATH")?;
     let output = Command::new("sh")
         .args(["-c", &format!("({command}) 2>&1")])
@@ -77,12 +79,12 @@ pub(super) fn run(command: &str, folder: &Path, bootstrap: &str) -> Result<(bool
         .stdin(Stdio::null())
         .output()?;
     let text = String::from_utf8(output.stdout)?;
-    // Only a machine that has much else to do makes a command wait long enough to say so.
+    // Ignore the wait notice, which appears only on a busy machine.
     let lines = text.lines().filter(|l| !l.starts_with("still trying: "));
     Ok((output.status.success(), lines.map(str::to_owned).collect()))
 }
 
-/// Runs the commands of a page of `docs/` in `folder` and compares what they print.
+/// Runs the commands of a page of `docs/` in `dir`, and compares their output with the page.
 fn shows(page: &str, at_least: usize, folder: &Path, bootstrap: &str) -> Result<()> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../docs")
@@ -95,7 +97,7 @@ fn shows(page: &str, at_least: usize, folder: &Path, bootstrap: &str) -> Result<
             && expected.iter().zip(&printed).all(|(e, p)| matches(e, p));
         ensure!(
             same,
-            "docs/{page} says of `{command}`:\n{}\nit prints:\n{}",
+            "docs/{page} documents for `{command}`:\n{}\nactual output:\n{}",
             expected.join("\n"),
             printed.join("\n")
         );
@@ -103,8 +105,8 @@ fn shows(page: &str, at_least: usize, folder: &Path, bootstrap: &str) -> Result<
     Ok(())
 }
 
-/// The cluster of the tour, of one broker, and a folder that has its data where `tidelog dev` would
-/// put it.
+/// Starts the tour's single-broker cluster, and creates a directory that links to its data where
+/// `tidelog dev` would put it.
 pub(super) async fn cluster_and_folder() -> Result<(Cluster, TempDir)> {
     let cluster = Cluster::start_with(ClusterOptions {
         brokers: 1,

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use super::RECOVERY_LIMIT;
 
-/// A collector on this machine, and what it is sent.
+/// Starts a local collector, and returns its URL and a receiver of the request bodies.
 async fn collector() -> Result<(String, mpsc::UnboundedReceiver<Bytes>)> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let url = format!("http://{}", listener.local_addr()?);
@@ -41,7 +41,7 @@ async fn a_record_is_followed_from_its_producer_to_its_consumer() -> Result<()> 
     .await?;
     let client = client(&cluster.bootstrap());
     let producer = Producer::new(client.clone(), ProducerConfig::default()).await?;
-    // It names no trace, and so has none.
+    // A record without a trace context is not traced.
     producer.send(Record::new("traced", "1")).await?.await?;
     let trace = TraceContext::begin();
     let sending = async { producer.send(Record::new("traced", "2")).await?.await };
@@ -55,13 +55,13 @@ async fn a_record_is_followed_from_its_producer_to_its_consumer() -> Result<()> 
     }
 
     let text = trace.to_string();
-    let id = text.split('-').nth(1).context("a trace")?;
+    let id = text.split('-').nth(1).context("no trace ID")?;
     let id = u128::from_str_radix(id, 16)?.to_be_bytes();
     let count = |body: &[u8], part: &[u8]| body.windows(part.len()).filter(|w| *w == part).count();
     let (mut spans, mut steps) = (0, [0; 3]);
     while steps.contains(&0) {
         let body = timeout(RECOVERY_LIMIT, received.recv()).await?;
-        let body = body.context("the collector has ended")?;
+        let body = body.context("the collector has stopped")?;
         spans += count(&body, &id);
         for (step, name) in steps.iter_mut().zip(["produce", "replicate", "fetch"]) {
             *step += count(&body, format!("{name} traced").as_bytes());

@@ -1,4 +1,4 @@
-//! A member of a share group at one broker, as the protocol has it.
+//! A protocol-level share group member that is connected to one broker.
 
 use std::net::SocketAddr;
 
@@ -25,14 +25,14 @@ pub const RELEASE: i8 = 2;
 pub const REJECT: i8 = 3;
 pub const RENEW: i8 = 4;
 
-/// First and last offset, and how often they were delivered.
+/// First offset, last offset and delivery count.
 pub type Range = (i64, i64, i16);
 
 pub fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
-/// One type for all of these records.
+/// Builds an acknowledgement batch with one acknowledge type for the whole range.
 pub fn said(first_offset: i64, last_offset: i64, how: i8) -> AcknowledgementBatch {
     AcknowledgementBatch {
         first_offset,
@@ -45,16 +45,20 @@ pub async fn topic_id(wire: &mut Wire, topic: &str) -> Result<Uuid> {
     let asked = MetadataRequestTopic::default().with_name(Some(topic_name(topic)));
     let request = MetadataRequest::default().with_topics(Some(vec![asked]));
     let answer = wire.call(&request, 12).await?;
-    Ok(answer.topics.first().context("the topic")?.topic_id)
+    Ok(answer
+        .topics
+        .first()
+        .context("topic missing from the response")?
+        .topic_id)
 }
 
-/// With partition 0 of one topic.
+/// A member that consumes partition 0 of one topic.
 pub struct Member {
     pub wire: Wire,
     pub group: String,
     pub id: String,
     pub topic: Uuid,
-    /// Of its next request.
+    /// Share session epoch of the next request.
     pub epoch: i32,
 }
 
@@ -70,7 +74,7 @@ impl Member {
         })
     }
 
-    /// What it asks for with nothing else said.
+    /// Builds a ShareFetch request with default limits and the given acknowledgements.
     pub fn request(&self, batches: Vec<AcknowledgementBatch>) -> ShareFetchRequest {
         ShareFetchRequest {
             group_id: Some(text(&self.group)),
@@ -92,7 +96,7 @@ impl Member {
         }
     }
 
-    /// The session's next request.
+    /// Sends the session's next request, and advances the epoch on success.
     pub async fn send(&mut self, request: &ShareFetchRequest) -> Result<ShareFetchResponse> {
         let answer = self.wire.call(request, VERSION).await?;
         if answer.error_code == 0 {
@@ -101,13 +105,13 @@ impl Member {
         Ok(answer)
     }
 
-    /// What it is handed, after it has said what became of others.
+    /// Sends the acknowledgements with a fetch, and returns the acquired ranges.
     pub async fn fetch(&mut self, batches: Vec<AcknowledgementBatch>) -> Result<Vec<Range>> {
         let request = self.request(batches);
         handed(&self.send(&request).await?)
     }
 
-    /// As [`fetch`](Self::fetch), when there is something.
+    /// Like [`fetch`](Self::fetch), but waits up to `max_wait_ms` for records.
     pub async fn fetch_in(&mut self, max_wait_ms: i32) -> Result<Vec<Range>> {
         let request = ShareFetchRequest {
             max_wait_ms,
@@ -116,7 +120,7 @@ impl Member {
         handed(&self.send(&request).await?)
     }
 
-    /// Says what became of records and wants no others: the answer, and the partition's error.
+    /// Acknowledges without fetching. Returns the response and the partition's error code.
     pub async fn acknowledge(
         &mut self,
         batches: Vec<AcknowledgementBatch>,
@@ -145,7 +149,7 @@ impl Member {
     }
 }
 
-/// Of the one partition, if the answer speaks of it.
+/// Returns the only partition, if the response includes it.
 pub fn partition(answer: &ShareFetchResponse) -> Option<&PartitionData> {
     answer.responses.first()?.partitions.first()
 }
