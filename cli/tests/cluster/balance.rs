@@ -1,5 +1,5 @@
-//! Replicas move by themselves: to brokers that join, off brokers that leave, and off those that
-//! died.
+//! Automatic reassignment of replicas: onto brokers that join, and off brokers that are
+//! decommissioned or dead.
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
@@ -14,7 +14,8 @@ use tidelog_tests::{Cluster, ClusterOptions, topics, wait};
 use super::RECOVERY_LIMIT;
 use super::reassignment::{PARTITIONS, TOPIC, has_folder, judge, replicas, under_way, unregister};
 
-/// How many replicas each broker has, and how many partitions prefer it.
+/// For each broker, its number of replicas and the number of partitions for which it is the
+/// preferred leader.
 async fn shares(cluster: &Cluster, asked: BrokerId) -> Result<BTreeMap<BrokerId, (usize, usize)>> {
     let mut shares: BTreeMap<BrokerId, (usize, usize)> = BTreeMap::new();
     for (_, replicas) in replicas(cluster, asked).await? {
@@ -37,9 +38,9 @@ fn is_even(shares: &BTreeMap<BrokerId, (usize, usize)>, brokers: &[BrokerId]) ->
 
 async fn wait_until_even(cluster: &Cluster, asked: BrokerId, brokers: &[BrokerId]) -> Result<()> {
     let mut last = BTreeMap::new();
-    let even = wait::until("an even spread", RECOVERY_LIMIT, async || {
+    let even = wait::until("an even distribution", RECOVERY_LIMIT, async || {
         last = shares(cluster, asked).await?;
-        // While a partition moves it has more replicas than it will.
+        // A partition has extra replicas while it is being reassigned.
         let moves = !under_way(cluster, asked).await?.is_empty();
         Ok((!moves && is_even(&last, brokers)).then_some(()))
     });
@@ -47,15 +48,15 @@ async fn wait_until_even(cluster: &Cluster, asked: BrokerId, brokers: &[BrokerId
     waited.with_context(|| format!("replicas and preferred leaders by broker: {last:?}"))
 }
 
-/// Two brokers join three and get their share, the first two are emptied and taken out, and
-/// producers see none of it.
+/// Two brokers join three and receive their share of replicas. The first two brokers are then
+/// decommissioned and unregistered. Producers see no errors.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_grows_and_shrinks_by_itself_while_it_is_written_to() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     topics::create(&cluster, TOPIC, PARTITIONS, 3).await?;
     let load = Load::start(&cluster.bootstrap(), TOPIC, PARTITIONS).await?;
     load.progress(300, RECOVERY_LIMIT).await?;
-    // Without another broker nobody can take what it holds.
+    // No other broker can take over its replicas yet.
     let refused = cluster.refused(&["broker", "decommission", "1"])?;
     ensure!(refused.contains("only 2 brokers stay"), "{refused}");
     cluster.join(4).await?;
@@ -84,7 +85,8 @@ async fn a_cluster_grows_and_shrinks_by_itself_while_it_is_written_to() -> Resul
     );
     let first = told.first().context("progress")?;
     ensure!(first["partitions_left"].as_u64() > Some(0), "{told:?}");
-    // Goes on where it is, and says the same when it is over.
+    // Repeating the command resumes waiting, and reports the same result once the broker is
+    // drained.
     cluster.command(&["broker", "decommission", "1", "--wait", "60"])?;
     let over = cluster.command(&["broker", "decommission", "1"])?;
     ensure!(over.contains("tidelog broker unregister 1"), "{over}");
@@ -97,7 +99,7 @@ async fn a_cluster_grows_and_shrinks_by_itself_while_it_is_written_to() -> Resul
         })
         .await?;
     }
-    // Nothing new comes to those that leave.
+    // Decommissioned brokers get no new replicas.
     topics::create(&cluster, "new", 6, 3).await?;
     let placed = topics::metadata(&cluster, 4, "new").await?;
     let mut placed = placed.topics.iter().flat_map(|t| &t.partitions);
@@ -114,8 +116,8 @@ async fn a_cluster_grows_and_shrinks_by_itself_while_it_is_written_to() -> Resul
     judge(&cluster, 4, written.history).await
 }
 
-/// What a dead broker held is built anew on another; when it comes back it is as good as new. One
-/// that is being emptied may stay after all.
+/// A dead broker's replicas are rebuilt on other brokers, and it is treated like a new broker when
+/// it returns. A decommission can be cancelled.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dead_broker_is_replaced_and_an_emptied_one_may_stay() -> Result<()> {
     let options = ClusterOptions {
@@ -130,7 +132,7 @@ async fn a_dead_broker_is_replaced_and_an_emptied_one_may_stay() -> Result<()> {
     let before = shares(&cluster, 1).await?;
     ensure!(before.contains_key(&3), "{before:?}");
 
-    // One that is back soon keeps what it has.
+    // A broker that returns quickly keeps its replicas.
     cluster.broker_mut(3).kill()?;
     load.progress(100, RECOVERY_LIMIT).await?;
     cluster.restart(3).await?;
@@ -145,7 +147,7 @@ async fn a_dead_broker_is_replaced_and_an_emptied_one_may_stay() -> Result<()> {
     cluster.restart(3).await?;
     wait_until_even(&cluster, 3, &[1, 2, 3, 4]).await?;
 
-    // Everything goes, and is fetched back.
+    // All replicas move off the broker, and return after the cancellation.
     cluster.command(&["broker", "decommission", "4", "--wait", "60"])?;
     let left = shares(&cluster, 1).await?;
     ensure!(!left.contains_key(&4), "{left:?}");
@@ -157,7 +159,7 @@ async fn a_dead_broker_is_replaced_and_an_emptied_one_may_stay() -> Result<()> {
     judge(&cluster, 1, written.history).await
 }
 
-/// Nothing moves until it is asked for, and then no faster than is allowed.
+/// With balancing disabled, nothing moves until requested, and then only at the throttled rate.
 #[tokio::test(flavor = "multi_thread")]
 async fn spreading_waits_to_be_asked_and_keeps_to_its_rate() -> Result<()> {
     const RATE: u64 = 1 << 20;

@@ -1,5 +1,5 @@
-//! A replica that was away while much was written catches up: nobody waits for it, the leader's
-//! memory stays small, and what it then has is byte for byte what the others have.
+//! A replica that missed many writes catches up without blocking producers or growing the leader's
+//! memory, and ends up byte-identical to the others.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -17,10 +17,11 @@ use super::RECOVERY_LIMIT;
 const PARTITIONS: i32 = 3;
 const STEP: u64 = 200;
 
-/// What the leader may hold for a replica that is far behind.
+/// The maximum memory growth of a leader with a replica that lags far behind.
 const MEMORY_MAX: u64 = 256 << 20;
 
-/// MiB written while the replica is away; more by hand, `TIDELOG_CATCH_UP_MIB=5120`.
+/// The bytes written while the replica is down. Override with, for example,
+/// `TIDELOG_CATCH_UP_MIB=5120`.
 fn away_bytes(default_mib: u64) -> Result<u64> {
     let mib = match std::env::var("TIDELOG_CATCH_UP_MIB") {
         Ok(text) => text.parse().context("TIDELOG_CATCH_UP_MIB")?,
@@ -29,9 +30,9 @@ fn away_bytes(default_mib: u64) -> Result<u64> {
     Ok(mib << 20)
 }
 
-/// Memory of brokers that is not a file's, and by how much it has grown.
+/// Tracks the peak growth of the brokers' anonymous memory.
 struct Memory {
-    /// Process and its bytes at first.
+    /// The PID and initial bytes of each process.
     first: Vec<(u32, u64)>,
     grown: u64,
 }
@@ -40,7 +41,7 @@ impl Memory {
     fn of<'a>(brokers: impl Iterator<Item = &'a Broker>) -> Result<Self> {
         let mut first = Vec::new();
         for broker in brokers {
-            let pid = broker.pid().context("it runs")?;
+            let pid = broker.pid().context("the broker is running")?;
             first.push((pid, anonymous_bytes(pid)?));
         }
         Ok(Self { first, grown: 0 })
@@ -82,7 +83,7 @@ async fn write_everywhere(
     Ok(())
 }
 
-/// Where each partition ends on a broker: its high watermark there.
+/// The high watermark of each partition on a broker.
 async fn ends(broker: &Broker, topic: &str) -> Result<BTreeMap<i32, i64>> {
     let mut ends = BTreeMap::new();
     for partition in 0..PARTITIONS {
@@ -94,7 +95,7 @@ async fn ends(broker: &Broker, topic: &str) -> Result<BTreeMap<i32, i64>> {
     Ok(ends)
 }
 
-/// Waits until a broker has everything that another one has now, and looks at something meanwhile.
+/// Waits until `behind` has everything that `ahead` has now, calling `on_poll` meanwhile.
 async fn caught_up(
     behind: &Broker,
     ahead: &Broker,
@@ -102,8 +103,8 @@ async fn caught_up(
     limit: Duration,
     mut look: impl FnMut() -> Result<()>,
 ) -> Result<()> {
-    // A leader that has just been elected does not answer yet.
-    let wanted = wait::until("its ends", RECOVERY_LIMIT, async || {
+    // A newly elected leader does not respond yet.
+    let wanted = wait::until("the end offsets", RECOVERY_LIMIT, async || {
         Ok(Some(ends(ahead, topic).await?))
     })
     .await?;
@@ -158,7 +159,7 @@ async fn a_replica_that_was_away_catches_up_beside_the_producers() -> Result<()>
     let load = Load::start(&cluster.bootstrap(), topic, PARTITIONS).await?;
     load.progress(STEP, RECOVERY_LIMIT).await?;
     let began = Instant::now();
-    // Not until it is ready: by then it has caught up.
+    // Do not wait for readiness: the broker is ready only after it has caught up.
     cluster.start_one(away)?;
     let behind = cluster.broker(away);
     let ahead = cluster.broker(leader);
@@ -187,7 +188,7 @@ async fn a_replica_that_was_away_catches_up_beside_the_producers() -> Result<()>
     ensure!(grown < MEMORY_MAX, "memory grew by {grown} bytes");
     history.events.extend(written.history.events);
 
-    // Now it has to stand in for another.
+    // The recovered replica must now replace another in the majority.
     cluster.broker_mut(leader).kill()?;
     let load = Load::start_at(&cluster.bootstrap(), topic, PARTITIONS, 1_000_000_000).await?;
     load.progress(STEP, RECOVERY_LIMIT).await?;
@@ -197,7 +198,7 @@ async fn a_replica_that_was_away_catches_up_beside_the_producers() -> Result<()>
     judge_one(&cluster, away, topic, history).await
 }
 
-/// Every broker holds the same bytes, at least `bytes` of them.
+/// Checks that all brokers store identical data, at least `bytes` of it.
 async fn all_the_same(cluster: &Cluster, topic: &str, bytes: u64) -> Result<()> {
     for broker in &cluster.brokers {
         for other in &cluster.brokers {
@@ -205,7 +206,7 @@ async fn all_the_same(cluster: &Cluster, topic: &str, bytes: u64) -> Result<()> 
         }
     }
     let (one, rest) = cluster.brokers.split_first().context("brokers")?;
-    let ends = wait::until("the ends", RECOVERY_LIMIT, async || {
+    let ends = wait::until("the end offsets", RECOVERY_LIMIT, async || {
         Ok(Some(ends(one, topic).await?))
     })
     .await?;
@@ -214,12 +215,12 @@ async fn all_the_same(cluster: &Cluster, topic: &str, bytes: u64) -> Result<()> 
         for (partition, end) in &ends {
             same += segments::compare(one, other, topic, *partition, *end)?;
         }
-        ensure!(same >= bytes, "only {same} bytes are on two brokers");
+        ensure!(same >= bytes, "only {same} bytes match between two brokers");
     }
     Ok(())
 }
 
-/// Judges a history against what one broker holds; the others hold the same bytes.
+/// Checks a history against one broker's replicas. The other brokers store the same bytes.
 async fn judge_one(
     cluster: &Cluster,
     broker: BrokerId,
@@ -238,8 +239,8 @@ async fn judge_one(
     Ok(())
 }
 
-/// A replica is killed while it copies and starts again; then the one it copies from is killed.
-/// Each time enough is left to copy.
+/// A replica is repeatedly killed and restarted during a snapshot transfer, and then the transfer's
+/// source is killed. Each time, enough data remains to be transferred.
 #[tokio::test(flavor = "multi_thread")]
 async fn kills_while_a_replica_catches_up_lose_and_double_nothing() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
@@ -260,7 +261,7 @@ async fn kills_while_a_replica_catches_up_lose_and_double_nothing() -> Result<()
     for round in 0..4 {
         cluster.start_one(away)?;
         let some = (round + 1) * bytes / 10;
-        wait::until("a part copied", RECOVERY_LIMIT, async || {
+        wait::until("a partial transfer", RECOVERY_LIMIT, async || {
             let stored = stored_bytes(cluster.broker(away), topic)?;
             Ok((stored >= some).then_some(()))
         })
@@ -268,11 +269,14 @@ async fn kills_while_a_replica_catches_up_lose_and_double_nothing() -> Result<()
         cluster.broker_mut(away).kill()?;
     }
     let stored = stored_bytes(cluster.broker(away), topic)?;
-    ensure!(stored < bytes, "it was done before it could be killed");
+    ensure!(
+        stored < bytes,
+        "the transfer finished before the broker could be killed"
+    );
     cluster.start_one(away)?;
     let leader = topics::leader_of(&cluster, topic, 0).await?;
     cluster.broker_mut(leader).kill()?;
-    // The only majority left is the one with the replica that is still copying.
+    // The only remaining majority includes the replica that is still receiving its snapshot.
     load.progress(STEP, RECOVERY_LIMIT).await?;
     cluster.restart(leader).await?;
     load.progress(STEP, RECOVERY_LIMIT).await?;

@@ -1,4 +1,4 @@
-//! Settings that are changed while brokers run.
+//! Dynamic configuration changes.
 
 use anyhow::{Result, ensure};
 use bytes::Bytes;
@@ -10,7 +10,7 @@ use tidelog_tests::{Cluster, ClusterOptions, topics, wait};
 use super::RECOVERY_LIMIT;
 use super::tool_requests::{BROKER_RESOURCE, DELETE, SET, TOPIC_RESOURCE, alter};
 
-/// A topic's, one broker's and those of all brokers.
+/// Covers a topic setting, a per-broker setting and a cluster-wide default.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_change_counts_for_the_next_request() -> Result<()> {
     let options = ClusterOptions {

@@ -1,4 +1,4 @@
-//! What the Rust client promises, against three brokers of ours.
+//! Runs the Rust client suite against three Tidelog brokers.
 
 use anyhow::{Context, Result, ensure};
 use tidelog_client::{
@@ -8,7 +8,7 @@ use tidelog_client::{
 use tidelog_tests::client_suite::ground::client;
 use tidelog_tests::{Cluster, ClusterOptions, client_suite};
 
-/// What a broker offers; `security` needs listeners it does not have yet.
+/// The features to check. `security` needs listeners that this cluster does not have.
 const NEEDS: [&str; 4] = ["core", "groups", "nextgen", "transactions"];
 
 #[tokio::test(flavor = "multi_thread")]
@@ -19,11 +19,11 @@ async fn the_rust_client_keeps_its_promises() -> Result<()> {
     })
     .await?;
     let failed = client_suite::run(&cluster.bootstrap(), &NEEDS, &[]).await;
-    ensure!(failed == 0, "{failed} checks failed; their lines are above");
+    ensure!(failed == 0, "{failed} checks failed; see the output above");
     Ok(())
 }
 
-/// Batches of the default size are five times what the topic takes.
+/// The default batch size is five times the topic's limit.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_topic_that_takes_small_batches_gets_every_record_in_order() -> Result<()> {
     const TOO_LARGE: usize = 600;
@@ -52,7 +52,7 @@ async fn a_topic_that_takes_small_batches_gets_every_record_in_order() -> Result
     }
     for (number, delivery) in deliveries.into_iter().enumerate() {
         match delivery.await {
-            Ok(_) => ensure!(number != TOO_LARGE, "it was taken"),
+            Ok(_) => ensure!(number != TOO_LARGE, "the oversized record was accepted"),
             Err(error) => {
                 let too_large = error.code() == Some(ErrorCode::MESSAGE_TOO_LARGE);
                 ensure!(number == TOO_LARGE && too_large, "{number}: {error}");
@@ -60,7 +60,7 @@ async fn a_topic_that_takes_small_batches_gets_every_record_in_order() -> Result
         }
     }
 
-    // Each batch is larger than an answer should be, and comes all the same.
+    // Each batch exceeds the fetch size limit and is returned anyway.
     let config = ConsumerConfig::default().with_bytes_max(1_000);
     let mut consumer = Consumer::new(client, config).await?;
     consumer

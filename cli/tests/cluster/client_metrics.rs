@@ -1,5 +1,4 @@
-//! Metrics of clients (KIP-714): subscriptions, what clients are told and may send, and what
-//! becomes of it.
+//! Client metrics (KIP-714): subscriptions, the limits on pushes, and the export of pushed metrics.
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
@@ -17,12 +16,12 @@ use uuid::Uuid;
 use super::features::field;
 use super::protocol::versions_request;
 
-/// Kafka's source of a subscription's own settings.
+/// Kafka's config source for a subscription's own settings.
 const OWN: ConfigSource = ConfigSource::Other(7);
 
-/// OpenTelemetry's bytes of one gauge with the value 3, whose only label is a group's id.
+/// Encodes an OpenTelemetry gauge with the value 3, whose only label is a group ID.
 fn gauge(name: &str, group: &str) -> Bytes {
-    // Field 6, a number of eight bytes.
+    // Field 6, an eight-byte number.
     let point = [0x31, 3, 0, 0, 0, 0, 0, 0, 0];
     let metric = [field(1, name.as_bytes()), field(5, &field(1, &point))].concat();
     let value = field(2, &field(1, group.as_bytes()));
@@ -45,7 +44,7 @@ impl Client {
         self.wire.call(&request, 0).await
     }
 
-    /// What is wanted: the subscription's id and the metrics.
+    /// Returns the subscription ID and the requested metrics.
     async fn wanted(&mut self) -> Result<(i32, Vec<String>)> {
         let answer = self.ask().await?;
         ensure!(answer.error_code == 0, "{answer:?}");
@@ -57,7 +56,7 @@ impl Client {
         ))
     }
 
-    /// Error code of a push.
+    /// Pushes metrics and returns the error code.
     async fn push(&mut self, subscription: i32, metrics: Bytes, is_last: bool) -> Result<i16> {
         let request = PushTelemetryRequest::default()
             .with_client_instance_id(self.id)
@@ -73,7 +72,7 @@ async fn advertises_telemetry(wire: &mut Wire) -> Result<bool> {
     Ok(apis.iter().any(|api| matches!(api.api_key, 71 | 72)))
 }
 
-/// The subscriptions that a broker knows.
+/// The names of the subscriptions that a broker knows.
 pub(super) async fn names(wire: &mut Wire) -> Result<Vec<String>> {
     let listed = wire.call(&ListConfigResourcesRequest::default(), 0).await?;
     ensure!(listed.error_code == 0, "{listed:?}");
@@ -103,7 +102,7 @@ async fn clients_send_what_subscriptions_want_and_it_is_shown() -> Result<()> {
         "{answer:?}"
     );
     client.id = answer.client_instance_id;
-    // Until something changes it is too early.
+    // Another request is throttled until the subscriptions change.
     let early = ResponseError::ThrottlingQuotaExceeded.code();
     ensure!(client.ask().await?.error_code == early);
 
@@ -111,7 +110,11 @@ async fn clients_send_what_subscriptions_want_and_it_is_shown() -> Result<()> {
     let set = |name: &str, value: &str| ConfigChange::Set(name.to_owned(), value.to_owned());
     let short = [set("interval.ms", "99")];
     let refused = admin.alter_configs(&lags, &short, false);
-    let refused = refused.await.err().context("too short")?.to_string();
+    let refused = refused
+        .await
+        .err()
+        .context("a too short interval was accepted")?
+        .to_string();
     ensure!(
         refused.contains("interval must be between 100"),
         "{refused}"
@@ -179,7 +182,7 @@ async fn clients_send_what_subscriptions_want_and_it_is_shown() -> Result<()> {
     );
     ensure!(shown.contains("\ntidelog_telemetry_series 1\n") && shown.ends_with("# EOF\n"));
 
-    // A client that stops does not wait, and says nothing more.
+    // A terminating push is not throttled, and no push may follow it.
     ensure!(client.push(subscription, lag.clone(), true).await? == 0);
     let ended = client.push(subscription, lag, true).await?;
     ensure!(ended == ResponseError::InvalidRequest.code());

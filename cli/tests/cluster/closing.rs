@@ -1,4 +1,4 @@
-//! A cluster that everybody may use becomes one with logins and rules, while clients write.
+//! Enables authentication and ACLs on an unsecured cluster while clients write.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -20,12 +20,12 @@ use super::{RECOVERY_LIMIT, judge};
 const OPEN: &str = "before";
 const CLOSED: &str = "after";
 
-/// Where clients log in: at another address a port is free that the broker has here.
+/// The SASL listener's address. The broker's HTTP port is free on another loopback address.
 fn login(broker: &Broker) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 2], broker.http.port()))
 }
 
-/// Gives the broker these listeners and super users from its next start on.
+/// Sets the broker's listeners and super users, effective at its next start.
 fn change(broker: &Broker, listeners: &str, super_users: &str) -> Result<()> {
     let file = fs::read_to_string(&broker.config_path)?;
     let is_kept = |line: &&str| {
@@ -42,7 +42,7 @@ fn change(broker: &Broker, listeners: &str, super_users: &str) -> Result<()> {
     fs::write(&broker.config_path, text.join("\n")).context("a broker's settings")
 }
 
-/// Somebody who logs in and writes numbers to one partition until it is told to stop.
+/// An authenticated producer that writes numbers to one partition until it is stopped.
 struct Writer {
     written: Arc<AtomicU64>,
     stop: watch::Sender<bool>,
@@ -74,7 +74,7 @@ impl Writer {
     async fn goes_on(&self) -> Result<()> {
         let wanted = self.written.load(Ordering::Relaxed) + 50;
         wait::until("50 more records", RECOVERY_LIMIT, async || {
-            ensure!(!self.task.is_finished(), "the writer has given up");
+            ensure!(!self.task.is_finished(), "the writer has failed");
             Ok((self.written.load(Ordering::Relaxed) >= wanted).then_some(()))
         })
         .await
@@ -88,7 +88,8 @@ async fn an_open_cluster_is_closed_while_clients_write() -> Result<()> {
     topics::create(&cluster, CLOSED, 1, 3).await?;
     let load = Load::start(&cluster.bootstrap(), OPEN, 2).await?;
 
-    // Users first, then a second way in beside the open one, whose clients may still do everything.
+    // Create the users, then add a SASL listener beside the plaintext one, whose clients keep all
+    // permissions.
     let password = cluster.broker(1).config_path.with_extension("password");
     fs::write(&password, "of the app\n")?;
     let password = password.display().to_string();
@@ -111,7 +112,7 @@ async fn an_open_cluster_is_closed_while_clients_write() -> Result<()> {
         "acl", "add", "--user", "app", "--topic", CLOSED, "--read", "--write",
     ])?;
 
-    // Clients move over.
+    // Clients move to the SASL listener.
     let logins: Vec<String> = cluster
         .brokers
         .iter()
@@ -124,7 +125,7 @@ async fn an_open_cluster_is_closed_while_clients_write() -> Result<()> {
     let written = load.finish().await?;
     judge(&cluster, OPEN, 2, written.history).await?;
 
-    // The open way in is shut, and with it what everybody may do.
+    // Remove the plaintext listener and the anonymous super user.
     for id in 1..=3 {
         writer.goes_on().await?;
         cluster.broker_mut(id).stop().await?;
@@ -147,10 +148,13 @@ async fn an_open_cluster_is_closed_while_clients_write() -> Result<()> {
         let value = record.value.context("a value")?;
         ensure!(
             value == number.to_string(),
-            "{value:?} in the place of {number}"
+            "read {value:?}, expected {number}"
         );
     }
     let others = tokio::net::TcpStream::connect(cluster.broker(1).kafka).await;
-    ensure!(others.is_err(), "the open listener is still there");
+    ensure!(
+        others.is_err(),
+        "the plaintext listener still accepts connections"
+    );
     Ok(())
 }

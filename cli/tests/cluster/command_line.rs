@@ -1,4 +1,4 @@
-//! `tidelog topic`, `produce`, `consume` and `cluster` as a person and a script use them.
+//! Tests `tidelog topic`, `produce`, `consume` and `cluster`, with text and JSON output.
 
 use std::fs;
 use std::process::Output;
@@ -15,7 +15,7 @@ async fn run(bootstrap: &str, args: &str) -> Result<Output> {
     tokio::task::spawn_blocking(move || dev::run(&args.split(' ').collect::<Vec<_>>())).await?
 }
 
-/// What a command that works prints.
+/// Runs a command that must succeed and returns its output.
 async fn works(bootstrap: &str, args: &str) -> Result<String> {
     let output = run(bootstrap, args).await?;
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -23,7 +23,7 @@ async fn works(bootstrap: &str, args: &str) -> Result<String> {
     Ok(String::from_utf8(output.stdout)?)
 }
 
-/// The objects it prints, one a line.
+/// Runs a command with JSON output and parses one object per line.
 async fn objects(bootstrap: &str, args: &str) -> Result<Vec<Value>> {
     let text = works(bootstrap, &format!("{args} --output json")).await?;
     let lines = text.lines().map(serde_json::from_str);
@@ -32,12 +32,15 @@ async fn objects(bootstrap: &str, args: &str) -> Result<Vec<Value>> {
         .with_context(|| format!("{args}: {text}"))
 }
 
-/// What a command that fails says, with its exit code.
+/// Runs a command that must fail and returns its exit code and error output.
 async fn fails(bootstrap: &str, args: &str) -> Result<(i32, String)> {
     let output = run(bootstrap, args).await?;
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    ensure!(!output.status.success(), "{args} worked: {said}");
-    ensure!(output.stdout.is_empty(), "{args} printed beside the error");
+    ensure!(!output.status.success(), "{args} succeeded: {said}");
+    ensure!(
+        output.stdout.is_empty(),
+        "{args} failed but wrote to standard output"
+    );
     Ok((output.status.code().context("an exit code")?, said))
 }
 
@@ -165,13 +168,18 @@ async fn the_status_tells_of_a_dead_broker() -> Result<()> {
         "leaders are uneven: {status:?}"
     );
     cluster.broker_mut(3).kill()?;
-    wait::until("the status tells of it", RECOVERY_LIMIT, async || {
-        let status = objects(&at, "cluster status").await?;
-        let behind = status[0]["partitions_under_replicated"].as_array();
-        let leaderless = status[0]["partitions_without_leader"].as_array();
-        let told = behind.is_some_and(|b| b.len() == 6) && leaderless.is_some_and(Vec::is_empty);
-        Ok(told.then_some(()))
-    })
+    wait::until(
+        "the status reports the dead broker",
+        RECOVERY_LIMIT,
+        async || {
+            let status = objects(&at, "cluster status").await?;
+            let behind = status[0]["partitions_under_replicated"].as_array();
+            let leaderless = status[0]["partitions_without_leader"].as_array();
+            let told =
+                behind.is_some_and(|b| b.len() == 6) && leaderless.is_some_and(Vec::is_empty);
+            Ok(told.then_some(()))
+        },
+    )
     .await?;
     let text = works(&at, "cluster status").await?;
     ensure!(text.contains("behind"), "{text}");

@@ -1,4 +1,4 @@
-//! Compacted topics on three brokers, each of which compacts by itself.
+//! Compacted topics on three brokers, each of which compacts independently.
 
 use std::fs;
 use std::path::Path;
@@ -27,12 +27,12 @@ fn options() -> ClusterOptions {
     }
 }
 
-/// Updates that no earlier round made: the value tells the round.
+/// The updates of one round. Their values differ from those of every other round.
 fn updates(round: u32) -> Vec<Update> {
     let update = |n: u32| {
         let mixed = (round * 20 + n).wrapping_mul(2_654_435_761);
         let key = mixed % KEYS;
-        // Not compressible to nothing.
+        // Values that do not compress well.
         let value = (0..VALUE_BYTES / 4).flat_map(|i| {
             let word = mixed.wrapping_add(i as u32).wrapping_mul(0x9e37_79b9);
             word.to_be_bytes()
@@ -60,7 +60,7 @@ fn log_bytes(dir: &Path) -> u64 {
         .sum()
 }
 
-/// Waits until a broker has given up most of what it was sent.
+/// Waits until compaction has shrunk a broker's log to fewer than `below` bytes.
 async fn compacted(broker: &Broker, topic: &str, below: u64) -> Result<()> {
     let dir = segments::partition_dir(broker, topic, 0);
     let what = format!("broker {} has compacted", broker.id);
@@ -70,31 +70,31 @@ async fn compacted(broker: &Broker, topic: &str, below: u64) -> Result<()> {
     .await
 }
 
-/// Each broker gives the same answer as the model, whatever it has compacted.
+/// Checks that each broker's latest values match the model, however far it has compacted.
 async fn check(cluster: &Cluster, topic: &str, writer: &Writer) -> Result<()> {
     let end = writer.end;
     let mut all = Vec::new();
     for broker in &cluster.brokers {
-        wait::until("the replica has all", RECOVERY_LIMIT, async || {
+        wait::until("the replica has caught up", RECOVERY_LIMIT, async || {
             let now = read::end_offset(broker.kafka, topic, 0).await?;
             Ok((now >= end).then_some(()))
         })
         .await?;
         let replica = Replica::read(broker, topic, 0).await?;
         println!(
-            "broker {}: {} records and {} batches without any of {end} offsets",
+            "broker {}: {} records and {} empty batches for {end} offsets",
             broker.id,
             replica.records.len(),
             replica.empty_batches
         );
         ensure!(
             replica.latest() == writer.model,
-            "broker {} does not hold what was written",
+            "the latest values on broker {} differ from those written",
             broker.id
         );
         all.push(replica.records);
     }
-    // A record that two of them have is the same on both.
+    // A record that two replicas both retain is identical on both.
     for (offset, record) in &all[0] {
         for other in &all[1..] {
             ensure!(
@@ -106,7 +106,8 @@ async fn check(cluster: &Cluster, topic: &str, writer: &Writer) -> Result<()> {
     Ok(())
 }
 
-/// The leader is killed while all compact, and a replica that was away copies from logs with gaps.
+/// The leader is killed while all replicas compact, and a replica that was down receives a snapshot
+/// of a log with gaps.
 #[tokio::test(flavor = "multi_thread")]
 async fn replicas_that_compact_by_themselves_agree_through_kills_and_copies() -> Result<()> {
     let mut cluster = Cluster::start_with(options()).await?;
@@ -121,14 +122,18 @@ async fn replicas_that_compact_by_themselves_agree_through_kills_and_copies() ->
     let written = writer.written_bytes;
     ensure!(written > 16 << 20, "only {written} bytes");
     compacted(cluster.broker(leader), topic, written / 3).await?;
-    // Enough for the leader's Raft log to have forgotten what the replica lacks.
+    // By now the leader's Raft log has purged the entries that the replica lacks.
     cluster.restart(away).await?;
     write(&cluster, &mut writer, 700..750).await?;
-    wait::until("the replica is there again", RECOVERY_LIMIT, async || {
-        let end = read::end_offset(cluster.broker(leader).kafka, topic, 0).await?;
-        let here = read::end_offset(cluster.broker(away).kafka, topic, 0).await?;
-        Ok((here >= end).then_some(()))
-    })
+    wait::until(
+        "the replica has caught up again",
+        RECOVERY_LIMIT,
+        async || {
+            let end = read::end_offset(cluster.broker(leader).kafka, topic, 0).await?;
+            let here = read::end_offset(cluster.broker(away).kafka, topic, 0).await?;
+            Ok((here >= end).then_some(()))
+        },
+    )
     .await?;
     cluster.broker_mut(leader).kill()?;
     write(&cluster, &mut writer, 750..900).await?;
@@ -138,7 +143,7 @@ async fn replicas_that_compact_by_themselves_agree_through_kills_and_copies() ->
         compacted(broker, topic, written / 3).await?;
     }
     check(&cluster, topic, &writer).await?;
-    // Killed all at once, and started again.
+    // Kill all brokers at once and restart them.
     for broker in &mut cluster.brokers {
         broker.kill()?;
     }
@@ -147,7 +152,7 @@ async fn replicas_that_compact_by_themselves_agree_through_kills_and_copies() ->
     check(&cluster, topic, &writer).await
 }
 
-/// kill -9 at whatever point of a compaction, again and again.
+/// Repeatedly kills a broker with SIGKILL at arbitrary points of a compaction.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_killed_while_it_compacts_has_lost_nothing() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
@@ -161,7 +166,7 @@ async fn a_broker_killed_while_it_compacts_has_lost_nothing() -> Result<()> {
     for round in 0..6 {
         write(&cluster, &mut writer, round * 100..round * 100 + 100).await?;
         let dir = segments::partition_dir(cluster.broker(1), topic, 0);
-        // It is at it, or has just done it.
+        // Wait until a compaction is running or has just finished.
         let written = writer.written_bytes;
         wait::until("a compaction", Duration::from_secs(5), async || {
             let busy = fs::read_dir(&dir)?.flatten().any(|e| {

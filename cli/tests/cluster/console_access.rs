@@ -1,4 +1,4 @@
-//! The console of a cluster where people log in: who sees what, and who may give rights.
+//! The console of a secured cluster: what each user can see, and who can grant permissions.
 
 use super::RECOVERY_LIMIT;
 use anyhow::{Context, Result, ensure};
@@ -45,7 +45,7 @@ async fn people_see_what_is_theirs_and_administrators_give_rights() -> Result<()
         ensure!(output.status.success(), "{output:?}");
         Ok(())
     };
-    // Its partitions are led by three brokers.
+    // Three different brokers lead the topic's partitions.
     tidelog(&["topic", "create", "user-orders", "--partitions", "3"])?;
     tidelog(&["topic", "create", "payments"])?;
     for partition in ["0", "1", "2"] {
@@ -71,10 +71,10 @@ async fn people_see_what_is_theirs_and_administrators_give_rights() -> Result<()
     let mut user = log_in("user").await?;
     let topics = user.get("/ui/topics").await?;
     ensure!(!topics.text.contains("payments"), "{}", topics.text);
-    // Other brokers lead two of them.
+    // Other brokers lead two of the partitions.
     let messages = user.get("/ui/topics/user-orders").await?;
     messages.has(&["in-0", "in-1", "in-2"])?;
-    // Whether there is such a topic is nobody's business who may not see it.
+    // An unauthorized user must not learn whether a topic exists.
     let mut told = Vec::new();
     for hidden in ["payments", "nothing"] {
         let page = user.get(&format!("/ui/topics/{hidden}")).await?;
@@ -114,12 +114,16 @@ async fn people_see_what_is_theirs_and_administrators_give_rights() -> Result<()
 
     let mut ann = Browser::new(at);
     const LOGIN: &str = "name=ann&password=secret&next=/ui/topics";
-    // The broker hears of both a moment later.
-    wait::until("what ann may see", RECOVERY_LIMIT, async || {
-        let page = ann.post("/ui/login", LOGIN).await?;
-        let is_there = page.text.contains("payments") && !page.text.contains("user-orders");
-        Ok(is_there.then_some(()))
-    })
+    // The new user and the ACL take a moment to reach the broker.
+    wait::until(
+        "the topics that ann is authorized to see",
+        RECOVERY_LIMIT,
+        async || {
+            let page = ann.post("/ui/login", LOGIN).await?;
+            let is_there = page.text.contains("payments") && !page.text.contains("user-orders");
+            Ok(is_there.then_some(()))
+        },
+    )
     .await?;
     let limits = "producer_byte_rate=10MB&consumer_byte_rate=&request_percentage=";
     let limited = admin.post("/ui/access/users/ann/limits", limits).await?;
@@ -140,7 +144,8 @@ async fn people_see_what_is_theirs_and_administrators_give_rights() -> Result<()
         .filter(|line| line.contains("\"event\":\"login\""));
     let by = |mechanism: &str| format!("\"mechanism\":\"{mechanism}\"");
     ensure!(logins.clone().any(|line| line.contains(&by("PASSWORD"))));
-    // Pages ask the brokers in somebody's name; nobody has shown a certificate.
+    // Console requests are forwarded on behalf of a user. They must not be audited as certificate
+    // logins.
     ensure!(!logins.any(|line| line.contains(&by("SSL"))));
     Ok(())
 }
@@ -190,7 +195,7 @@ async fn a_live_page_ends_with_its_login() -> Result<()> {
             _ => admin.post("/ui/access/users/ann/remove", "").await?,
         };
         let ended = timeout(RECOVERY_LIMIT, stream.read_to_end(&mut Vec::new())).await;
-        ended.with_context(|| format!("the stream outlasts the {ending}"))??;
+        ended.with_context(|| format!("the stream is still open after: {ending}"))??;
     }
     dev.stop().await?;
     Ok(())

@@ -1,4 +1,4 @@
-//! The console's first page and those of brokers: the state of the cluster, and the last hour.
+//! The console's overview and broker pages: the cluster state and the statistics of the last hour.
 
 use super::RECOVERY_LIMIT;
 use super::operator_commands::json;
@@ -9,7 +9,7 @@ use tidelog_tests::browser::Browser;
 use tidelog_tests::client_suite::ground::{create, write};
 use tidelog_tests::wait;
 
-/// Reloads a page until it has all of that.
+/// Reloads a page until it contains all of `parts`.
 async fn shows(browser: &mut Browser, place: &str, parts: &[&str]) -> Result<()> {
     let what = format!("{parts:?} in {place}");
     wait::until(&what, RECOVERY_LIMIT, async || {
@@ -41,7 +41,7 @@ async fn people_see_how_the_cluster_is_and_take_a_broker_out_of_duty() -> Result
     let well = "The cluster is healthy: every partition has a leader";
     shows(&mut browser, "/ui/", &[well]).await?;
 
-    // A broker hands over what it leads, and gets it back.
+    // A broker transfers its leaderships and gets them back.
     let page = browser.get("/ui/brokers/2").await?;
     page.has(&["Before a restart or an upgrade: broker 2 hands over what it leads"])?;
     let begun = browser.post("/ui/brokers/2/maintenance", "to=on").await?;
@@ -51,7 +51,7 @@ async fn people_see_how_the_cluster_is_and_take_a_broker_out_of_duty() -> Result
     let ended = browser.post("/ui/brokers/2/maintenance", "to=off").await?;
     ended.has(&["Broker 2 may lead again", "Begin maintenance"])?;
 
-    // A setting of another broker than the one that shows it.
+    // Changes a setting of a broker other than the one that serves the console.
     let setting = "/ui/brokers/3/settings/message.max.bytes";
     let refused = browser.post(setting, "value=much").await?;
     refused.has(&["message.max.bytes must be", "value=\"much\""])?;
@@ -65,7 +65,7 @@ async fn people_see_how_the_cluster_is_and_take_a_broker_out_of_duty() -> Result
     .await?;
 
     write(&at, "orders", 6, 600..660).await?;
-    // What was written and what is left to read, once all have looked.
+    // The produced records and the lag appear once all brokers have sampled them.
     let figures = ["Busiest topics", "orders</a>", "billing</a>", "660"];
     shows(&mut browser, "/ui/", &figures).await?;
     browser
@@ -73,7 +73,7 @@ async fn people_see_how_the_cluster_is_and_take_a_broker_out_of_duty() -> Result
         .await?
         .has(&["<svg", "Produce latency"])?;
 
-    // Nothing comes of a move to a broker that is away, until it is called back.
+    // A reassignment to an unreachable broker makes no progress until it is cancelled.
     cluster.join(4).await?;
     cluster.broker_mut(4).kill()?;
     shows(&mut browser, "/ui/", &["Broker 4 is unreachable", "3 of 4"]).await?;

@@ -1,4 +1,4 @@
-//! The console's pages of groups and queues: what they show, and what they change.
+//! The console's group and queue pages: their contents and actions.
 
 use super::RECOVERY_LIMIT;
 use super::operator_commands::{json, run};
@@ -80,7 +80,7 @@ async fn dead_letters_come_back_from_their_page() -> Result<()> {
         run(at, &reject)?;
     }
     let path = "/ui/queues/workers/letters";
-    wait::until("letters on the page", RECOVERY_LIMIT, async || {
+    wait::until("dead letters on the page", RECOVERY_LIMIT, async || {
         let page = browser.get(path).await?;
         let letters = page.text.matches("name=\"letter\"").count();
         Ok((letters == 2).then_some(()))

@@ -1,4 +1,4 @@
-//! Messages in the console: those of all brokers are read, found, watched and written at any one.
+//! Any broker's console can read, search, tail and produce the messages of all brokers.
 
 use super::RECOVERY_LIMIT;
 use anyhow::{Result, ensure};
@@ -10,7 +10,7 @@ use tidelog_tests::{Cluster, ClusterOptions, wait};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-/// More than brokers send each other at once.
+/// Larger than one message between brokers.
 const LARGE: usize = 3 << 20;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -21,7 +21,7 @@ async fn messages_of_any_size_and_broker_are_read_and_written_at_one() -> Result
     })
     .await?;
     let at = &cluster.bootstrap();
-    // Each broker leads one of its partitions.
+    // Each broker leads one of the topic's partitions.
     create(at, "orders", 3).await?;
     let config = ProducerConfig::default().with_batch_bytes(2 * LARGE);
     let producer = Producer::new(client(at), config).await?;
@@ -47,7 +47,7 @@ async fn messages_of_any_size_and_broker_are_read_and_written_at_one() -> Result
     watch(&cluster, &producer).await
 }
 
-/// A page that may come late: on a busy machine a leader may not answer in time.
+/// Retries a page until it loads, because a leader on a busy machine may not respond in time.
 async fn opened(browser: &mut Browser, place: &str) -> Result<Page> {
     wait::until(place, RECOVERY_LIMIT, async || {
         let page = browser.get(place).await?;
@@ -56,7 +56,7 @@ async fn opened(browser: &mut Browser, place: &str) -> Result<Page> {
     .await
 }
 
-/// What a search finds that goes on until everything was looked at.
+/// Follows a search until it has covered the whole range, and returns the concatenated pages.
 async fn search(browser: &mut Browser, asked: &str) -> Result<String> {
     let mut next = format!("/ui/topics/orders/search?{asked}");
     let mut found = String::new();
@@ -112,7 +112,7 @@ async fn write_and_find(browser: &mut Browser) -> Result<()> {
     wrong.has(&["“soon” cannot be read"])
 }
 
-/// Opens the stream that a page's script listens to, and writes until something comes.
+/// Opens the event stream that the page's script uses, and produces until a message arrives.
 async fn watch(cluster: &Cluster, producer: &Producer) -> Result<()> {
     let at = cluster.broker(1).http;
     let mut stream = TcpStream::connect(at).await?;

@@ -1,5 +1,4 @@
-//! The console's pages of topics, from the first topic to its end: what they show, and what they
-//! change.
+//! The console's topic pages, from creating a topic to deleting it: their contents and actions.
 
 use super::RECOVERY_LIMIT;
 use super::operator_commands::json;
@@ -22,7 +21,7 @@ async fn a_topic_is_made_changed_and_deleted_in_the_browser() -> Result<()> {
     none.has(&["There is no topic yet", "New topic"])?;
     create(&mut browser).await?;
 
-    // Three brokers lead its partitions, and each is asked.
+    // Three brokers lead the topic's partitions, so the page queries each of them.
     write(at, "orders", 3, 0..24).await?;
     let mut consumer = member(at, GroupConfig::new("billing")).await?;
     consumer.subscribe(["orders"]).await?;
@@ -34,9 +33,9 @@ async fn a_topic_is_made_changed_and_deleted_in_the_browser() -> Result<()> {
     write(at, "orders", 3, 24..30).await?;
     let listed = browser.get("/ui/topics?find=ORD").await?;
     listed.has(&[">orders</a>", "1 topic"])?;
-    // Figures that take long are left out.
+    // Statistics that take too long to load are omitted.
     for (place, figure) in [("?find=ORD", 30), ("/orders/groups", 6)] {
-        wait::until("figures on the page", RECOVERY_LIMIT, async || {
+        wait::until("statistics on the page", RECOVERY_LIMIT, async || {
             let page = browser.get(&format!("/ui/topics{place}")).await?;
             let cell = format!("<td class=\"number\">{figure}</td>");
             Ok(page.text.contains(&cell).then_some(()))
@@ -76,7 +75,7 @@ async fn create(browser: &mut Browser) -> Result<()> {
     refused.has(&["class=\"notice bad\"", "value=\"30d\"", "value=\"orders\""])?;
     let right = "name=orders&partitions=3&replicas=3&time=30d&cleanup=delete";
     let created = browser.post(new, right).await?;
-    // The messages of a new topic.
+    // The redirect leads to the new topic's messages.
     ensure!(
         created.place.starts_with("/ui/topics/orders?"),
         "{created:?}"
@@ -106,7 +105,7 @@ async fn change_settings(browser: &mut Browser, at: &str) -> Result<()> {
     let setting = "/ui/topics/orders/settings/retention.ms";
     let wrong = browser.get(&format!("{setting}?value=soon")).await?;
     wrong.has(&["retention.ms must be a number with a unit of time"])?;
-    // All records are older than that.
+    // All records are older than this retention.
     let asked = browser.get(&format!("{setting}?value=0")).await?;
     asked.has(&["30 records older than 0 ms will be deleted"])?;
     let refused = browser.post(setting, "value=0").await?;
@@ -145,14 +144,14 @@ async fn change_partitions(browser: &mut Browser) -> Result<()> {
     added.has(&["orders has 4 partitions."])?;
 
     let records = &format!("{partitions}/delete-records");
-    // Nothing is planned before the new partition has a leader.
+    // The preview is not available until the new partition has a leader.
     wait::until("all partitions", RECOVERY_LIMIT, async || {
         let page = browser.get(&format!("{records}?before=1d")).await?;
         let said = "There is no record before that.";
         Ok(page.text.contains(said).then_some(()))
     })
     .await?;
-    // Partition 0 has ten of them.
+    // Partition 0 has ten records.
     let asked = browser
         .get(&format!("{records}?before=latest&partition=0"))
         .await?;

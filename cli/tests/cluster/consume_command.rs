@@ -1,4 +1,5 @@
-//! `tidelog consume` between two places, of several topics, and as a member of a group.
+//! Tests `tidelog consume` with start and end positions, with several topics, and as a group
+//! member.
 
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -23,20 +24,22 @@ async fn records_are_read_between_places_of_several_topics_and_in_groups() -> Re
     })
     .await?;
     let at = cluster.bootstrap();
-    // First, as it reads all topics there are.
-    places_and_topics(&at).await.context("places and topics")?;
+    // This runs first, because it reads all existing topics.
+    places_and_topics(&at)
+        .await
+        .context("positions and topics")?;
     follows_newcomers(&at)
         .await
-        .context("following newcomers")?;
-    goes_on(&at).await.context("going on in a group")?;
+        .context("following new topics and partitions")?;
+    goes_on(&at).await.context("resuming in a group")?;
     for assignor in [Assignor::Range, Assignor::CooperativeSticky] {
         let shared = shares_partitions(&at, assignor).await;
         shared.with_context(|| format!("sharing partitions by {assignor}"))?;
     }
-    resets(&at).await.context("setting offsets")
+    resets(&at).await.context("resetting offsets")
 }
 
-/// `tidelog consume` while it runs; killed when dropped.
+/// A running `tidelog consume`, killed on drop.
 struct Running {
     process: Child,
     printed: NamedTempFile,
@@ -44,7 +47,7 @@ struct Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // It may have ended.
+        // The process may have exited already.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
@@ -76,16 +79,16 @@ impl Running {
         .await
     }
 
-    /// What it has printed when it has ended by itself, or by this signal.
+    /// Sends `signal`, if any, waits for the process to exit and returns its output.
     async fn end(&mut self, signal: Option<Signal>) -> Result<Vec<String>> {
         if let Some(signal) = signal {
             kill_process(Pid::from_child(&self.process), signal)?;
         }
-        let status = wait::until("its end", RECOVERY_LIMIT, async || {
+        let status = wait::until("the process exits", RECOVERY_LIMIT, async || {
             Ok(self.process.try_wait()?)
         })
         .await?;
-        ensure!(status.success(), "it ended with {status}");
+        ensure!(status.success(), "the process exited with {status}");
         self.lines()
     }
 }
@@ -100,7 +103,7 @@ async fn places_and_topics(at: &str) -> Result<()> {
         write(at, topic, 2, 0..10).await?;
     }
 
-    // Offsets are those of each partition, times those of the records.
+    // Offsets apply per partition, and times refer to record timestamps.
     let eu = |args: &[&str]| run(at, &[&["consume", "orders-eu"], args].concat());
     let places = eu(&["-o", "1", "--until", "3", "--format", "%p %o\\n"])?;
     let mut places: Vec<&str> = places.lines().collect();
@@ -153,7 +156,7 @@ async fn places_and_topics(at: &str) -> Result<()> {
         ensure!(said.contains(reason), "{args:?}: {said}");
     }
 
-    // An end that is yet to come.
+    // An end offset that has not been reached yet.
     let mut coming = Running::start(at, &["others", "-f", "--from-beginning", "--until", "6"])?;
     coming.prints(10).await?;
     write(at, "others", 2, 10..20).await?;
@@ -164,7 +167,7 @@ async fn places_and_topics(at: &str) -> Result<()> {
     Ok(())
 }
 
-/// Topics and partitions that come to be while it follows are read from their beginning.
+/// Topics and partitions created while following are read from the beginning.
 async fn follows_newcomers(at: &str) -> Result<()> {
     const PROBE: &str = "probe";
     create(at, "logs-1", 1).await?;
@@ -174,8 +177,8 @@ async fn follows_newcomers(at: &str) -> Result<()> {
         at,
         &[&follow[..], &["--from-beginning", "--group", "logs"]].concat(),
     )?;
-    // What is new to a reader that has begun it reads from the beginning.
-    wait::until("both to have begun", RECOVERY_LIMIT, async || {
+    // A running reader reads newly discovered partitions from the beginning.
+    wait::until("both readers have started", RECOVERY_LIMIT, async || {
         run(at, &["produce", "logs-1", PROBE, "--partition", "0"])?;
         let have_begun = !alone.lines()?.is_empty() && !member.lines()?.is_empty();
         Ok(have_begun.then_some(()))
@@ -205,7 +208,8 @@ async fn follows_newcomers(at: &str) -> Result<()> {
     Ok(())
 }
 
-/// A member goes on from what its group has printed, however it was stopped.
+/// A member resumes after the last record that its group printed, however the previous member was
+/// stopped.
 async fn goes_on(at: &str) -> Result<()> {
     create(at, "orders", 1).await?;
     write(at, "orders", 1, 0..10).await?;
@@ -213,7 +217,10 @@ async fn goes_on(at: &str) -> Result<()> {
     let committed = |group: &str| -> Result<Value> {
         let described = json(at, &["group", "describe", group])?;
         let described = described.first().context("nothing described")?;
-        ensure!(described["state"] == "Empty", "not left: {described}");
+        ensure!(
+            described["state"] == "Empty",
+            "the member did not leave the group: {described}"
+        );
         Ok(described["partitions"][0]["committed"].clone())
     };
     let some = run(at, &[&next[..], &["-n", "4"]].concat())?;
@@ -222,7 +229,7 @@ async fn goes_on(at: &str) -> Result<()> {
     let others = run(at, &next)?;
     ensure!(others == "4\n5\n6\n7\n8\n9\n", "{others}");
     ensure!(run(at, &next)?.is_empty());
-    // Where groups are kept: a pattern leaves out what the cluster has for itself.
+    // The offsets topic exists now, but patterns exclude internal topics.
     ensure!(refused(at, &["consume", "__*"])?.contains("no topic matches"));
 
     for signal in [Signal::INT, Signal::TERM] {
@@ -236,7 +243,7 @@ async fn goes_on(at: &str) -> Result<()> {
     Ok(())
 }
 
-/// Beside a member that knows this assignor only, as many clients do.
+/// Shares a topic with a member that supports only `assignor`, as many clients do.
 async fn shares_partitions(at: &str, assignor: Assignor) -> Result<()> {
     let name = format!("shared-{assignor}");
     create(at, &name, 2).await?;
@@ -258,7 +265,8 @@ async fn shares_partitions(at: &str, assignor: Assignor) -> Result<()> {
     read_until(&mut [&mut other], &mut seen, |seen, _| seen.len() == 5).await?;
     ours.prints(5).await?;
     ensure!(ours.end(Some(Signal::INT)).await?.len() == 5);
-    // It has left, and not only fallen silent; what it has printed does not come again.
+    // The command left the group instead of timing out, and the records it printed are not
+    // redelivered.
     read_until(&mut [&mut other], &mut seen, |_, all| {
         all[0].assignment().len() == 2
     })
@@ -269,7 +277,7 @@ async fn shares_partitions(at: &str, assignor: Assignor) -> Result<()> {
     Ok(other.close().await?)
 }
 
-/// What is likely a mistake in `group reset-offsets` is told.
+/// `group reset-offsets` warns about likely mistakes.
 async fn resets(at: &str) -> Result<()> {
     let reset = ["group", "reset-offsets", "biling"];
     let said = refused(at, &[&reset[..], &["--all-topics", "--to", "now"]].concat())?;

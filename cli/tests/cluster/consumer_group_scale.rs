@@ -1,5 +1,5 @@
-//! One large consumer group. Run by itself:
-//! `cargo test -p tidelog --test cluster consumer_group_scale -- --ignored --nocapture`
+//! One large consumer group. Run this test alone: `cargo test -p tidelog --test cluster
+//! consumer_group_scale -- --ignored --nocapture`
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -26,7 +26,7 @@ fn text(s: &str) -> StrBytes {
     StrBytes::from_string(s.to_owned())
 }
 
-/// A member that does at once what it is told.
+/// A member that applies each assignment immediately.
 #[derive(Default, Clone)]
 struct Member {
     id: String,
@@ -60,7 +60,8 @@ fn open(members: &Members) -> std::sync::MutexGuard<'_, Vec<Member>> {
     members.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Heartbeats of every tenth member, once a second; at once again after it was told something new.
+/// Sends the heartbeats of every tenth member: once a second, and immediately after a new
+/// assignment.
 async fn keep_alive(mut wire: Wire, first: usize, members: Members) -> Result<()> {
     let mut due: Vec<(usize, Instant)> = (first..MEMBERS)
         .step_by(CONNECTIONS)
@@ -83,7 +84,7 @@ async fn keep_alive(mut wire: Wire, first: usize, members: Members) -> Result<()
                     member.topic_id = topic.topic_id;
                     member.owned.extend(topic.partitions);
                 }
-                // As real clients do when they have given partitions up or taken them.
+                // Real clients also send a heartbeat right after revoking or accepting partitions.
                 *due = Instant::now();
             }
         }
@@ -91,7 +92,7 @@ async fn keep_alive(mut wire: Wire, first: usize, members: Members) -> Result<()
     }
 }
 
-/// All living members are at one epoch and hold everything.
+/// Whether all live members have the same epoch and together own every partition exactly once.
 fn settled(members: &Members) -> bool {
     let members = open(members);
     let living: Vec<&Member> = members.iter().filter(|m| !m.dead).collect();
@@ -113,7 +114,7 @@ fn usage(pid: u32) -> Result<(Duration, u64)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes the machine for half a minute"]
+#[ignore = "needs the whole machine for half a minute"]
 async fn five_hundred_members_on_a_thousand_partitions() -> Result<()> {
     const LIMIT: Duration = Duration::from_secs(120);
     let ms = |d: Duration| d.as_millis().to_string();
@@ -155,7 +156,7 @@ async fn five_hundred_members_on_a_thousand_partitions() -> Result<()> {
         began.elapsed()
     );
 
-    // Nothing happens but heartbeats.
+    // Measure a period with only heartbeats.
     let quiet = Instant::now();
     tokio::time::sleep(Duration::from_secs(5)).await;
     let (after, _) = usage(pid)?;
@@ -173,16 +174,17 @@ async fn five_hundred_members_on_a_thousand_partitions() -> Result<()> {
     // The default session timeout of 45 s would miss this deadline.
     let deadline = Duration::from_secs(40);
     wait::until(
-        "its partitions to be held by others",
+        "other members own the killed member's partitions",
         deadline,
         async || Ok(settled(&members).then_some(())),
     )
     .await?;
     let took = killed.elapsed();
     println!(
-        "a member with {held} partitions is killed: settled after {took:?}, {:?} of it after its session",
+        "killed a member with {held} partitions: stable after {took:?}, {:?} after its session \
+         timeout",
         took.saturating_sub(SESSION)
     );
-    ensure!(tasks.try_join_next().is_none(), "a connection has ended");
+    ensure!(tasks.try_join_next().is_none(), "a connection was closed");
     Ok(())
 }
