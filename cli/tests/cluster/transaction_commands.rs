@@ -17,12 +17,12 @@ fn ids(listed: &[Value]) -> Vec<&str> {
     ids.flatten().collect()
 }
 
-/// What `tidelog txn list` shows with these words behind it.
+/// Returns the output of `tidelog txn list` with the given filter arguments.
 fn listed(bootstrap: &str, filters: &[&str]) -> Result<Vec<Value>> {
     json(bootstrap, &[&["txn", "list"], filters].concat())
 }
 
-/// Each filter leaves out what another one lets through.
+/// Each filter excludes a transaction that another filter matches.
 #[tokio::test(flavor = "multi_thread")]
 async fn transactions_are_listed_by_every_filter_described_and_aborted() -> Result<()> {
     let cluster = Cluster::start().await?;
@@ -46,7 +46,7 @@ async fn transactions_are_listed_by_every_filter_described_and_aborted() -> Resu
         ),
         (&["--producer", &empty.producer_id.to_string()], &["empty"]),
         (&["--pattern", "(op|em).*"], &["empty", "open"]),
-        // The whole id has to match.
+        // The pattern must match the whole ID.
         (&["--pattern", "pe"], &[]),
         (&["--longer-than-ms", "0"], &["open"]),
         (&["--longer-than-ms", "600000"], &[]),
@@ -63,7 +63,7 @@ async fn transactions_are_listed_by_every_filter_described_and_aborted() -> Resu
     ensure!(error.contains("InvalidRegularExpression"), "{error}");
 
     let described = json(&at, &["txn", "describe", "open"])?;
-    let described = described.first().context("a description")?;
+    let described = described.first().context("no description")?;
     ensure!(
         described["state"] == "Ongoing"
             && described["producer_id"] == open.producer_id
@@ -91,8 +91,8 @@ async fn transactions_are_listed_by_every_filter_described_and_aborted() -> Resu
     Ok(())
 }
 
-/// A transaction that no coordinator knows gets in where nobody verifies it; only by the place
-/// where it begins can it be ended.
+/// With partition verification disabled, a producer can open a transaction that no coordinator
+/// knows. It can be aborted only by its start offset.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hanging_transaction_is_found_and_aborted() -> Result<()> {
     let cluster = Cluster::start_with(ClusterOptions {
@@ -146,7 +146,7 @@ async fn the_bench_commits_whole_transactions_and_sums_up() -> Result<()> {
         "2",
         "--size",
         "10",
-        // Too few for noise: text.
+        // Records this small are text, not random bytes.
         "--record-bytes",
         "10",
         "--seconds",
@@ -154,11 +154,13 @@ async fn the_bench_commits_whole_transactions_and_sums_up() -> Result<()> {
     ];
     let sum = json(&at, &bench)?;
     let sum = sum.first().context("no summary")?;
-    let count = sum["transactions"].as_u64().context("a count")?;
+    let count = sum["transactions"]
+        .as_u64()
+        .context("no transaction count")?;
     ensure!(count > 1, "{sum}");
     ensure!(sum["commit_ms"]["p50"].as_f64() <= sum["transaction_ms"]["max"].as_f64());
-    let seconds = sum["seconds"].as_f64().context("a time")?;
-    let rate = sum["records_per_second"].as_f64().context("a rate")?;
+    let seconds = sum["seconds"].as_f64().context("no duration")?;
+    let rate = sum["records_per_second"].as_f64().context("no rate")?;
     ensure!((rate * seconds - (count * 10) as f64).abs() < 1.0, "{sum}");
     let mut records = 0;
     for partition in 0..2 {
@@ -169,6 +171,9 @@ async fn the_bench_commits_whole_transactions_and_sums_up() -> Result<()> {
     let without = run(&at, &["bench", "transactions", "--seconds", "1"])?;
     ensure!(without.contains("transactions/s"), "{without}");
     let left = run(&at, &["topic", "list"])?;
-    ensure!(!left.contains("bench"), "left behind: {left}");
+    ensure!(
+        !left.contains("bench"),
+        "the benchmark topic was not deleted: {left}"
+    );
     Ok(())
 }

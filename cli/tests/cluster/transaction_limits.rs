@@ -1,4 +1,4 @@
-//! Time limits of transactions, and coordinators that do not do their part.
+//! Transaction timeouts, transactional ID expiration and unresponsive coordinators.
 
 use anyhow::{Result, ensure};
 use kafka_protocol::error::ResponseError;
@@ -11,7 +11,7 @@ use tidelog_tests::{BrokerId, Cluster, ClusterOptions, topics, wait};
 use super::RECOVERY_LIMIT;
 use super::transactions::{code, settled};
 
-/// A topic with one partition, led by another broker than that.
+/// Creates a single-partition topic whose leader is not `broker`.
 async fn led_elsewhere(cluster: &Cluster, name: &str, broker: BrokerId) -> Result<String> {
     for n in 0..6 {
         let topic = format!("{name}-{n}");
@@ -23,9 +23,9 @@ async fn led_elsewhere(cluster: &Cluster, name: &str, broker: BrokerId) -> Resul
     anyhow::bail!("{broker} leads every topic")
 }
 
-/// The coordinator hangs (it is stopped, its connections stay) while a transaction is open, and
-/// while one that it has decided lacks its markers. Another one takes over and ends it: readers go
-/// on.
+/// The coordinator hangs (its process is paused and its connections stay open), once with a
+/// transaction open and once with a decided transaction whose markers are unwritten. A new
+/// coordinator completes the transaction, so consumers advance.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_coordinator_that_hangs_does_not_hold_the_last_stable_offset() -> Result<()> {
     let cluster = Cluster::start().await?;
@@ -57,7 +57,7 @@ async fn a_coordinator_that_hangs_does_not_hold_the_last_stable_offset() -> Resu
             read.as_ref().is_ok_and(|r| r.values == expected),
             "{read:?}"
         );
-        // What the hanging one still does changes nothing.
+        // The resumed old coordinator does not change the outcome.
         let again = producer.end(&cluster, true).await?;
         let told = if decided {
             0
@@ -71,8 +71,8 @@ async fn a_coordinator_that_hangs_does_not_hold_the_last_stable_offset() -> Resu
     Ok(())
 }
 
-/// `transactional.id.expiration.ms`: what is silent for so long is gone, on the heir of its
-/// coordinator too.
+/// A transactional ID that is idle for `transactional.id.expiration.ms` is removed, and stays
+/// removed after a coordinator failover.
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_transactional_ids_expire() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
@@ -84,7 +84,7 @@ async fn idle_transactional_ids_expire() -> Result<()> {
     let mut producer = TxnProducer::init(&cluster, "idle", 60_000, false).await?;
     ensure!(producer.produce(&cluster, "idle", 0, &["x"]).await?.0 == 0);
     ensure!(producer.end(&cluster, true).await? == 0);
-    // One that is open stays, for longer than the other one has.
+    // An ID with an open transaction outlives the expiration time.
     let mut open = TxnProducer::init(&cluster, "open", 60_000, false).await?;
     ensure!(open.produce(&cluster, "idle", 0, &["y"]).await?.0 == 0);
     let admin = Admin::new(client(&cluster.bootstrap())).await?;
@@ -93,8 +93,11 @@ async fn idle_transactional_ids_expire() -> Result<()> {
         let listed = admin.list_transactions(&all).await?;
         Ok(listed.into_iter().map(|t| t.transactional_id).collect())
     };
-    ensure!(listed().await?.contains(&"idle".to_owned()), "gone at once");
-    wait::until("the idle id to be forgotten", RECOVERY_LIMIT, async || {
+    ensure!(
+        listed().await?.contains(&"idle".to_owned()),
+        "the ID expired immediately"
+    );
+    wait::until("the idle ID to expire", RECOVERY_LIMIT, async || {
         Ok((listed().await? == ["open"]).then_some(()))
     })
     .await?;
@@ -106,7 +109,7 @@ async fn idle_transactional_ids_expire() -> Result<()> {
         "{told}"
     );
     ensure!(open.end(&cluster, true).await? == 0);
-    // Who comes again begins anew.
+    // A producer that reuses the expired ID gets a new producer ID.
     let again = TxnProducer::init(&cluster, "idle", 60_000, false).await?;
     ensure!(
         again.epoch == 0 && again.producer_id != producer.producer_id,
@@ -117,8 +120,8 @@ async fn idle_transactional_ids_expire() -> Result<()> {
     Ok(())
 }
 
-/// KIP-890: a batch of an epoch whose transaction has ended opens no transaction, whichever end it
-/// was.
+/// KIP-890: a late batch from the epoch of a committed or aborted transaction does not open a new
+/// transaction.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_batch_that_comes_after_the_end_is_refused() -> Result<()> {
     let cluster = Cluster::start().await?;
@@ -127,7 +130,8 @@ async fn a_batch_that_comes_after_the_end_is_refused() -> Result<()> {
         let id = format!("late-{commit}");
         let mut producer = TxnProducer::init(&cluster, &id, 60_000, false).await?;
         ensure!(producer.produce(&cluster, "late", 0, &["in"]).await?.0 == 0);
-        // One for each partition: with a marker of this transaction, and without.
+        // One late batch for a partition with a marker of this transaction, and one for a partition
+        // without.
         let late = [0, 1].map(|partition| producer.request("late", partition, &["late"]));
         ensure!(producer.end(&cluster, commit).await? == 0);
         settled(&cluster, "late", 0).await?;

@@ -1,4 +1,4 @@
-//! Transactions through the deaths of everybody who has a part in them.
+//! Transactions under failures of producers, coordinators and partition leaders.
 
 use std::collections::BTreeSet;
 
@@ -17,14 +17,14 @@ pub(super) fn code(error: ResponseError) -> i16 {
     error.code()
 }
 
-/// Waits until everything in a partition is decided, on a broker that leads it.
+/// Waits until the partition's leader has no open transaction, and returns the committed records.
 pub(super) async fn settled(cluster: &Cluster, topic: &str, partition: i32) -> Result<Committed> {
     let what = format!("no open transaction in {topic}-{partition}");
     wait::until(&what, RECOVERY_LIMIT, async || {
         let leader = topics::leader_of(cluster, topic, partition).await?;
         let broker = cluster.broker(leader);
-        // Only leaders tell. One that has just been replaced follows, and may not know yet what is
-        // committed.
+        // Only a leader returns the end offset. A leader that was just replaced may not know the
+        // commit point yet.
         let end = leaders_end_offset(broker.kafka, topic, partition).await?;
         let read = read_committed(broker, topic, partition).await?;
         let whole = read.high_watermark >= end;
@@ -67,9 +67,9 @@ async fn every_replica_shows_committed_transactions_only() -> Result<()> {
     Ok(())
 }
 
-/// One partition on every broker; a broker that leads one of them, but does not coordinate, dies
-/// when the end is decided. The others have their markers at once, its partition when it has a
-/// leader.
+/// The topic has partitions on every broker. A broker that is a partition leader but not the
+/// coordinator is dead when the transaction commits. The other partitions get their markers
+/// immediately, and its partitions get theirs once they have a new leader.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_killed_between_the_markers_leaves_no_half_transaction() -> Result<()> {
     for old in [true, false] {
@@ -106,8 +106,9 @@ async fn a_broker_killed_between_the_markers_leaves_no_half_transaction() -> Res
     Ok(())
 }
 
-/// The coordinator dies right after it has answered; the next one ends what it had decided. One
-/// that has decided nothing leaves the transaction open, and the producer goes on with it.
+/// The coordinator is killed right after it responds, and its successor completes the decided
+/// transaction. If the coordinator is killed before a decision, the transaction stays open and the
+/// producer continues it.
 #[tokio::test(flavor = "multi_thread")]
 async fn another_coordinator_ends_what_the_killed_one_has_decided() -> Result<()> {
     let mut cluster = Cluster::start().await?;
@@ -130,7 +131,7 @@ async fn another_coordinator_ends_what_the_killed_one_has_decided() -> Result<()
         let read = settled(&cluster, "decided", partition).await?;
         ensure!(read.values == ["x"], "{partition}: {read:?}");
     }
-    // The answer might have been lost: asked again, the new one tells the same.
+    // The response might have been lost: on a retry, the new coordinator returns the same result.
     ensure!(producer.end(&cluster, true).await? == 0);
     ensure!(producer.epoch == answer.producer_epoch);
 
@@ -168,7 +169,7 @@ async fn zombies_are_fenced_and_transactions_run_out_of_time() -> Result<()> {
         ensure!(refused.map(code).contains(&written), "{written}");
         let ended = zombie.end(&cluster, true).await?;
         ensure!(ended == code(ResponseError::ProducerFenced), "{ended}");
-        // Nobody ends the heir's: it runs out of time, and a commit comes too late.
+        // The successor's transaction times out, so a later commit fails.
         let read = settled(&cluster, "fenced", 0).await?;
         ensure!(read.values.is_empty(), "{read:?}");
         let ended = heir.end(&cluster, true).await?;
@@ -178,7 +179,8 @@ async fn zombies_are_fenced_and_transactions_run_out_of_time() -> Result<()> {
             ensure!(aborted == code(ResponseError::ProducerFenced), "{aborted}");
             continue;
         }
-        // An abort finds done what it asks for, and the heir goes on.
+        // An abort succeeds because the transaction is already aborted, and the successor
+        // continues.
         ensure!(aborted == 0, "{aborted}");
         ensure!(heir.produce(&cluster, "fenced", 0, &["n"]).await?.0 == 0);
         ensure!(heir.end(&cluster, true).await? == 0);
@@ -188,8 +190,8 @@ async fn zombies_are_fenced_and_transactions_run_out_of_time() -> Result<()> {
     Ok(())
 }
 
-/// KAFKA-17754: an EndTxn that was held up on its way, sent again on another connection in the
-/// meantime, must not end the transaction after.
+/// KAFKA-17754: a delayed EndTxn that was meanwhile retried on another connection must not end the
+/// next transaction.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_delayed_end_does_not_hit_the_next_transaction() -> Result<()> {
     let cluster = Cluster::start().await?;
@@ -200,16 +202,16 @@ async fn a_delayed_end_does_not_hit_the_next_transaction() -> Result<()> {
     let mut held_up = Wire::connect(coordinator.kafka).await?;
     let request = producer.end_request(true);
     let (correlation, bytes) = held_up.encode(&request, producer.end_version())?;
-    // All but its last byte is there already.
+    // The broker has received all but the last byte of the request.
     let mut frame = (bytes.len() as i32).to_be_bytes().to_vec();
     frame.extend_from_slice(&bytes);
-    let (last, most) = frame.split_last().expect("bytes");
+    let (last, most) = frame.split_last().expect("the frame is not empty");
     held_up.send_bytes(most).await?;
 
     ensure!(producer.end(&cluster, true).await? == 0);
     ensure!(producer.produce(&cluster, "delayed", 0, &["b"]).await?.0 == 0);
     held_up.send_bytes(&[*last]).await?;
-    let mut answer = held_up.receive_frame().await?.expect("an answer");
+    let mut answer = held_up.receive_frame().await?.expect("the broker responds");
     type End = kafka_protocol::messages::EndTxnRequest;
     let answer = Wire::decode::<End>(&mut answer, producer.end_version(), correlation)?;
     ensure!(
@@ -225,8 +227,7 @@ async fn a_delayed_end_does_not_hit_the_next_transaction() -> Result<()> {
     Ok(())
 }
 
-/// Requests sent one after another without waiting, the first of which begins the transaction: they
-/// are taken in that order.
+/// Pipelined requests, the first of which begins the transaction, are processed in order.
 #[tokio::test(flavor = "multi_thread")]
 async fn pipelined_requests_of_a_new_transaction_keep_their_order() -> Result<()> {
     let cluster = Cluster::start().await?;
@@ -249,7 +250,7 @@ async fn pipelined_requests_of_a_new_transaction_keep_their_order() -> Result<()
             }
             type Produce = kafka_protocol::messages::ProduceRequest;
             for correlation in sent {
-                let mut frame = wire.receive_frame().await?.expect("an answer");
+                let mut frame = wire.receive_frame().await?.expect("the broker responds");
                 let answer = Wire::decode::<Produce>(&mut frame, version, correlation)?;
                 let answer = &answer.responses[0].partition_responses[0];
                 ensure!(answer.error_code == 0, "{answer:?}");
@@ -263,7 +264,8 @@ async fn pipelined_requests_of_a_new_transaction_keep_their_order() -> Result<()
     Ok(())
 }
 
-/// A batch of no transaction the coordinator knows is refused, and leaves nothing behind.
+/// A batch that belongs to no transaction known to the coordinator is rejected, and nothing is
+/// written.
 #[tokio::test(flavor = "multi_thread")]
 async fn records_outside_of_a_transaction_are_refused() -> Result<()> {
     let cluster = Cluster::start().await?;
@@ -272,7 +274,7 @@ async fn records_outside_of_a_transaction_are_refused() -> Result<()> {
     ensure!(producer.add(&cluster, "outside", 0).await? == 0);
     let mut codes = BTreeSet::new();
     for version in [10, 11] {
-        // Not added: partition 1.
+        // Partition 1 was not added to the transaction.
         let request = producer.request("outside", 1, &["lost"]);
         let leader = topics::leader_of(&cluster, "outside", 1).await?;
         let mut wire = Wire::connect(cluster.broker(leader).kafka).await?;

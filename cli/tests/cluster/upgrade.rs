@@ -1,6 +1,6 @@
-//! Rolling upgrades: brokers of the build before (`tests/previous`) and of the present one work
-//! together under load, go back, and go on; the levels are raised once all know them, and then the
-//! old build is refused.
+//! Rolling upgrades. Brokers of an older build (`tests/previous`) and the current build run
+//! together under load, roll back, and upgrade again. Feature levels are raised once all brokers
+//! support them, after which the old build is rejected.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -42,13 +42,13 @@ const PARTITIONS: i32 = 6;
 /// Kafka's upgrade types.
 const UPGRADE: i8 = 1;
 const DOWNGRADE: i8 = 2;
-/// Kafka's type of such resources.
+/// Kafka's config resource type for client metrics.
 const CLIENT_METRICS: i8 = 16;
 
 /// Offsets by partition.
 type Seen = BTreeMap<i32, BTreeSet<i64>>;
 
-/// A group with one member, which reads and commits as long as this lives.
+/// A single-member consumer group that consumes and commits until it is dropped.
 struct Reader {
     name: &'static str,
     seen: Arc<Mutex<Seen>>,
@@ -77,7 +77,7 @@ impl Reader {
             let mut consumer = Consumer::new(client, config).await?;
             consumer.subscribe([TOPIC]).await?;
             loop {
-                // Coordinators and leaders move: it is told, and asks again.
+                // Coordinator and leader changes cause errors: retry.
                 let Ok(fetched) = consumer.next().await else {
                     continue;
                 };
@@ -96,7 +96,7 @@ impl Reader {
         open(&self.seen).values().map(BTreeSet::len).sum()
     }
 
-    /// Waits until it has read more.
+    /// Waits until the reader has consumed more records.
     async fn progress(&self) -> Result<()> {
         let from = self.count();
         wait::until(
@@ -107,13 +107,13 @@ impl Reader {
         .await
     }
 
-    /// Waits until it has read everything.
+    /// Waits until the reader has consumed all records.
     async fn finish(self, cluster: &Cluster) -> Result<()> {
         for partition in 0..PARTITIONS {
             let what = format!("{} to read all of {TOPIC}-{partition}", self.name);
             wait::until(&what, RECOVERY_LIMIT, async || {
                 let leader = topics::leader_of(cluster, TOPIC, partition).await?;
-                // Leadership may just be going back to a broker that was away.
+                // Leadership may be returning to a restarted broker.
                 let at = cluster.broker(leader).kafka;
                 let Ok(end) = read::end_offset(at, TOPIC, partition).await else {
                     return Ok(None);
@@ -128,7 +128,7 @@ impl Reader {
     }
 }
 
-/// Restarts a broker with the binary that is in use, as docs/operations.md says.
+/// Restarts a broker with the selected binary, following docs/operations.md.
 async fn change(cluster: &mut Cluster, id: BrokerId) -> Result<()> {
     let named = id.to_string();
     cluster.command(&["broker", "maintenance", &named, "on"])?;
@@ -138,8 +138,8 @@ async fn change(cluster: &mut Cluster, id: BrokerId) -> Result<()> {
     Ok(())
 }
 
-/// What clients do, whichever brokers run which build: topics are made and grown, transactions
-/// commit and abort, a partition moves.
+/// Exercises client operations on any mix of builds: creates and alters a topic, commits and aborts
+/// transactions, and reassigns a partition.
 async fn everything_works(cluster: &Cluster, name: &str) -> Result<()> {
     topics::create(cluster, name, 2, 3).await?;
     cluster.command(&["topic", "alter", name, "--config", "retention.ms=3600000"])?;
@@ -165,7 +165,7 @@ async fn everything_works(cluster: &Cluster, name: &str) -> Result<()> {
     Ok(())
 }
 
-/// Moves partition 1 of a topic, and waits until it is there.
+/// Reassigns partition 1 of a topic, and waits for completion.
 async fn move_to(cluster: &Cluster, topic: &str, target: &[BrokerId]) -> Result<()> {
     let nodes = target.iter().copied().map(NodeId).collect();
     let partition = ReassignablePartition::default()
@@ -180,11 +180,14 @@ async fn move_to(cluster: &Cluster, topic: &str, target: &[BrokerId]) -> Result<
                 .with_partitions(vec![partition]),
         ]);
     let mut wire = Wire::connect(cluster.broker(1).kafka).await?;
-    wait::until("the move to begin", RECOVERY_LIMIT, async || {
+    wait::until("the reassignment to begin", RECOVERY_LIMIT, async || {
         let answer = wire.call(&request, 1).await?;
         let mut codes = answer.responses.iter().flat_map(|t| &t.partitions);
-        let code = codes.next().context("an answer")?.error_code;
-        // The replica that was there before may still be on its way out.
+        let code = codes
+            .next()
+            .context("no partition in the response")?
+            .error_code;
+        // The previous replica may still be in the process of deletion.
         let again = code == ResponseError::InvalidReplicaAssignment.code();
         ensure!(code == 0 || again, "{answer:?}");
         Ok((code == 0).then_some(()))
@@ -205,8 +208,8 @@ async fn move_to(cluster: &Cluster, topic: &str, target: &[BrokerId]) -> Result<
     .await
 }
 
-/// The level is not raised, whoever is asked: a broker of the present build, or the controller,
-/// which may be of the one before.
+/// Checks that raising the level is rejected, both by a broker of the current build and by the
+/// controller, which may run the older build.
 async fn is_refused(cluster: &Cluster) -> Result<()> {
     let newest = NEWEST.to_string();
     let bootstrap = cluster.bootstrap();
@@ -244,7 +247,8 @@ async fn builds_run_together_until_all_know_the_next_level() -> Result<()> {
     everything_works(&cluster, "before").await?;
 
     let plain: Addresses = cluster.brokers.iter().map(|b| (b.id, b.kafka)).collect();
-    // The last to change gets a second listener as well, which the old build has no word for.
+    // The last broker to be upgraded also gets a second listener, which the old build does not
+    // support.
     let port = cluster.broker(2).kafka.port();
     let external = add_listener(cluster.broker(1), "PLAINTEXT", port)?;
     for id in [2, 3, 1] {
@@ -252,9 +256,10 @@ async fn builds_run_together_until_all_know_the_next_level() -> Result<()> {
         change(&mut cluster, id).await?;
         if id == 2 {
             everything_works(&cluster, "one-of-three").await?;
-            // Nothing is written that the others would not understand: it may go back.
+            // Nothing is written that the old brokers cannot read, so this broker can be rolled
+            // back.
             is_refused(&cluster).await?;
-            // Older builds know no subscriptions to clients' metrics, and keep them.
+            // Older builds do not support client metrics subscriptions, but preserve them.
             let mut wire = Wire::connect(cluster.broker(2).kafka).await?;
             let changes = [("metrics", 0, Some("*"))];
             let (code, told) = alter(&mut wire, CLIENT_METRICS, "kept", &changes).await?;
@@ -279,13 +284,14 @@ async fn builds_run_together_until_all_know_the_next_level() -> Result<()> {
         ensure!(names(&mut wire).await? == ["kept"], "broker {}", broker.id);
     }
 
-    // Its clients are led to the first listeners, as the metadata have no others yet.
+    // Clients of the second listener are directed to the first listeners, because the metadata has
+    // no others yet.
     is_told(external, &plain).await?;
 
     let invalid = ResponseError::InvalidUpdateVersion.code();
     ensure!(update(&cluster, GROUP, 0, DOWNGRADE, false).await? == invalid);
     raise(&cluster).await?;
-    // All brokers have told what they know.
+    // Wait until all brokers have reported their supported features.
     wait::until("the other levels", RECOVERY_LIMIT, async || {
         Ok((update(&cluster, GROUP, 1, UPGRADE, false).await? == 0).then_some(()))
     })
@@ -304,8 +310,8 @@ async fn builds_run_together_until_all_know_the_next_level() -> Result<()> {
     Ok(())
 }
 
-/// Raises `metadata.version` level by level, as soon as all brokers know the next, and waits until
-/// each works with the newest.
+/// Raises `metadata.version` one level at a time, as soon as all brokers support it, and waits
+/// until every broker uses the newest level.
 async fn raise(cluster: &Cluster) -> Result<()> {
     let invalid = ResponseError::InvalidUpdateVersion.code();
     let newest = i16::try_from(NEWEST)?;
@@ -327,7 +333,8 @@ async fn raise(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// The release of an older `version` does not start on the data of broker `id` after [`raise`].
+/// Checks that the release of an older `version` does not start on the data of broker `id` after
+/// [`raise`].
 async fn release_is_refused(cluster: &mut Cluster, id: BrokerId, version: u32) -> Result<()> {
     cluster.broker_mut(id).stop().await?;
     let before = printed_bytes(cluster.broker(id));
@@ -340,7 +347,7 @@ async fn release_is_refused(cluster: &mut Cluster, id: BrokerId, version: u32) -
     cluster.restart(id).await
 }
 
-/// In a folder of its own cluster, and in a new one.
+/// Checks that the old build is rejected both on an existing data directory and as a new broker.
 async fn the_old_build_is_refused(cluster: &mut Cluster) -> Result<()> {
     cluster.use_binary(&previous_binary(OLDEST)?);
     cluster.broker_mut(3).stop().await?;
@@ -357,7 +364,7 @@ async fn the_old_build_is_refused(cluster: &mut Cluster) -> Result<()> {
     cluster.start_joining(4)?;
     let reason = "broker 4 runs a build that knows metadata.version 1 at most";
     for id in [1, 2, 4] {
-        wait::until("broker 4 to be refused", RECOVERY_LIMIT, async || {
+        wait::until("broker 4 to be rejected", RECOVERY_LIMIT, async || {
             Ok(cluster.broker(id).log_tail().contains(reason).then_some(()))
         })
         .await?;
@@ -369,5 +376,5 @@ async fn the_old_build_is_refused(cluster: &mut Cluster) -> Result<()> {
     cluster
         .restart(3)
         .await
-        .context("broker 3 with its own build")
+        .context("broker 3 with the current build")
 }

@@ -1,4 +1,4 @@
-//! What commands say while they wait, when they are told the wrong port, and when they are stopped.
+//! Messages of commands that are waiting, are given the wrong port, or are interrupted.
 
 use std::process::Stdio;
 
@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use super::RECOVERY_LIMIT;
 
-/// A command that runs; killed when dropped.
+/// A running command, which is killed when dropped.
 struct Running {
     process: Child,
     errors: Lines<BufReader<ChildStderr>>,
@@ -29,14 +29,14 @@ impl Running {
             .stderr(Stdio::piped())
             .kill_on_drop(true)
             .spawn()?;
-        let mut stdin = process.stdin.take().context("its input")?;
+        let mut stdin = process.stdin.take().context("stdin is not piped")?;
         stdin.write_all(input).await?;
-        let errors = process.stderr.take().context("its errors")?;
+        let errors = process.stderr.take().context("stderr is not piped")?;
         let errors = BufReader::new(errors).lines();
         Ok(Running { process, errors })
     }
 
-    /// The next line on standard error that has `text`.
+    /// Returns the next line on stderr that contains `text`.
     async fn says(&mut self, text: &str) -> Result<String> {
         let mut said = Vec::new();
         let found = async {
@@ -50,7 +50,7 @@ impl Running {
         };
         let found = timeout(RECOVERY_LIMIT, found).await;
         let found = found.ok().transpose()?.flatten();
-        found.with_context(|| format!("it never said {text:?}, but {said:?}"))
+        found.with_context(|| format!("stderr never contained {text:?}: {said:?}"))
     }
 }
 
@@ -67,11 +67,15 @@ async fn who_waits_is_told_why() -> Result<()> {
     ])?;
     cluster.broker_mut(3).kill()?;
     let describe = ["topic", "describe", "careful", "--output", "json"];
-    wait::until("a replica is behind", RECOVERY_LIMIT, async || {
-        let topic: Value = serde_json::from_str(&cluster.command(&describe)?)?;
-        let in_sync = topic["partitions"][0]["in_sync"].as_array();
-        Ok(in_sync.is_some_and(|ids| ids.len() == 2).then_some(()))
-    })
+    wait::until(
+        "the partition is under-replicated",
+        RECOVERY_LIMIT,
+        async || {
+            let topic: Value = serde_json::from_str(&cluster.command(&describe)?)?;
+            let in_sync = topic["partitions"][0]["in_sync"].as_array();
+            Ok(in_sync.is_some_and(|ids| ids.len() == 2).then_some(()))
+        },
+    )
     .await?;
     let mut produce = Running::start(&cluster, &["produce", "careful"], b"x\n").await?;
     let said = produce.says("still trying: ").await?;
@@ -80,9 +84,9 @@ async fn who_waits_is_told_why() -> Result<()> {
         "{said}"
     );
 
-    // Without a majority nobody can make a topic, nor lead what the dead have led.
+    // Without a majority, topics cannot be created and the dead brokers' partitions get no leader.
     let describe = ["topic", "describe", "spread", "--output", "json"];
-    let led = wait::until("broker 2 leads something", RECOVERY_LIMIT, async || {
+    let led = wait::until("broker 2 leads a partition", RECOVERY_LIMIT, async || {
         let topic: Value = serde_json::from_str(&cluster.command(&describe)?)?;
         let mut partitions = topic["partitions"].as_array().into_iter().flatten();
         Ok(partitions.position(|partition| partition["leader"] == 2))
@@ -126,18 +130,18 @@ async fn mistakes_are_answered_with_what_to_do() -> Result<()> {
     large.push(b'\n');
     let mut refused = Running::start(&cluster, &["produce", "orders"], &large).await?;
     let said = refused.says("`tidelog topic alter orders").await?;
-    let remedy = said.split('`').nth(1).context("a remedy")?;
+    let remedy = said.split('`').nth(1).context("no suggested command")?;
     let remedy: Vec<&str> = remedy.split(' ').skip(1).collect();
     cluster.command(&remedy)?;
     let mut taken = Running::start(&cluster, &["produce", "orders"], &large).await?;
     let ended = taken.process.wait().await?;
-    ensure!(ended.success(), "refused after {remedy:?}");
+    ensure!(ended.success(), "still rejected after {remedy:?}");
 
     completes_names(&cluster).await?;
     stopped_load_leaves_nothing(&cluster).await
 }
 
-/// As bash asks when someone presses the key.
+/// Requests completions as bash does when the user presses Tab.
 async fn completes_names(cluster: &Cluster) -> Result<()> {
     let binary = binary()?.display();
     for (typed, expected) in [
@@ -166,12 +170,14 @@ async fn stopped_load_leaves_nothing(cluster: &Cluster) -> Result<()> {
     let load = ["bench", "transactions", "--seconds", "600"];
     let mut load = Running::start(cluster, &load, b"").await?;
     let topics = || cluster.command(&["topic", "list", "--output", "json"]);
-    wait::until("the load has its topic", RECOVERY_LIMIT, async || {
-        Ok(topics()?.contains("tidelog-bench").then_some(()))
-    })
+    wait::until(
+        "the benchmark has created its topic",
+        RECOVERY_LIMIT,
+        async || Ok(topics()?.contains("tidelog-bench").then_some(())),
+    )
     .await?;
     let pid = load.process.id().and_then(|id| Pid::from_raw(id as i32));
-    kill_process(pid.context("it runs")?, Signal::INT)?;
+    kill_process(pid.context("the benchmark is not running")?, Signal::INT)?;
     load.says("is deleted").await?;
     ensure!(!load.process.wait().await?.success());
     let left = topics()?;

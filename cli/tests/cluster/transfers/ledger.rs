@@ -1,8 +1,8 @@
-//! What transfers make of the accounts, and what a reader may see of that.
+//! A model of the account balances, and checks of the states that a reader may observe.
 //!
-//! Each worker owns some accounts. Its orders are numbered, and what an order moves follows from
-//! its number, so the balances after so many orders are known: the log must never show anything
-//! else.
+//! Each worker owns some accounts. Its orders are numbered, and each transfer is derived from the
+//! order number, so the balances after any number of orders are known. The log must never show any
+//! other state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use anyhow::{Context, Result, bail, ensure};
 
 pub const PARTITIONS: i32 = 3;
 pub const WORKERS: i32 = 3;
-/// The first and the last one of a worker share a partition.
+/// Accounts per worker. A worker's first and last account share a partition.
 pub const ACCOUNTS_EACH: i32 = 4;
 pub const OPENING: i64 = 1_000;
 
@@ -22,11 +22,12 @@ pub fn accounts_of(worker: i32) -> std::ops::Range<i32> {
     worker * ACCOUNTS_EACH..(worker + 1) * ACCOUNTS_EACH
 }
 
-/// One account after an order: what is written to the log, under the account as key.
+/// The state of one account after an order. It is written to the log with the account as key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Entry {
     pub account: i32,
-    /// Orders of its worker up to and with the last one that changed it; 0 before any.
+    /// Number of the worker's orders up to and including the last one that changed this account, or
+    /// 0 if none has.
     pub version: u64,
     pub balance: i64,
 }
@@ -58,7 +59,7 @@ impl Entry {
     }
 }
 
-/// The accounts that order `number` of a worker changes, and by how much.
+/// Returns the accounts that order `number` of a worker changes, and the amounts.
 pub fn order(worker: i32, number: u64) -> [(i32, i64); 2] {
     let first = accounts_of(worker).start;
     let from = first + (number % 4) as i32;
@@ -71,7 +72,7 @@ pub fn order(worker: i32, number: u64) -> [(i32, i64); 2] {
 #[derive(Debug, Clone)]
 pub struct Ledger {
     worker: i32,
-    /// `states[n]`: after `n` orders.
+    /// `states[n]` is the state after `n` orders.
     states: Vec<Vec<Entry>>,
 }
 
@@ -88,7 +89,7 @@ impl Ledger {
         }
     }
 
-    /// The accounts after `orders` of them.
+    /// Returns the accounts after `orders` orders.
     pub fn after(&mut self, orders: u64) -> &[Entry] {
         while self.states.len() as u64 <= orders {
             let number = self.states.len() as u64 - 1;
@@ -103,13 +104,13 @@ impl Ledger {
         &self.states[orders as usize]
     }
 
-    /// One account after `orders`.
+    /// Returns one account after `orders` orders.
     pub fn entry(&mut self, account: i32, orders: u64) -> Entry {
         self.after(orders)[(account % ACCOUNTS_EACH) as usize]
     }
 }
 
-/// Everything a reader was given of one partition, in one go.
+/// The result of one complete read of a partition.
 #[derive(Debug, Default)]
 pub struct Seen {
     pub entries: Vec<Entry>,
@@ -119,7 +120,7 @@ pub struct Seen {
 }
 
 impl Seen {
-    /// Nothing was open.
+    /// Whether no transaction was open.
     fn is_settled(&self) -> bool {
         self.stable == self.end
     }
@@ -128,13 +129,14 @@ impl Seen {
 /// What a reader has seen so far.
 pub struct Reader {
     ledgers: Vec<Ledger>,
-    /// The last entry seen of each account.
+    /// The last entry seen for each account.
     latest: BTreeMap<i32, Entry>,
-    /// Orders of each worker that have been seen, as far as anything of the last one was seen.
+    /// Per worker: the number of orders seen, including a last one that was only partly seen.
     orders: Vec<u64>,
-    /// Rounds in which all accounts of all workers fitted together.
+    /// Number of rounds in which the accounts of every worker formed a consistent state.
     pub whole: u64,
-    /// Partitions without anything open, in which whole transfers only were looked for.
+    /// Number of partition reads without an open transaction, which were checked for partial
+    /// transfers.
     pub settled: u64,
 }
 
@@ -151,18 +153,19 @@ impl Reader {
 
     fn ledger(&mut self, worker: i32) -> Result<&mut Ledger> {
         let ledger = self.ledgers.get_mut(worker as usize);
-        ledger.context("an account of no worker")
+        ledger.context("the account belongs to no worker")
     }
 
-    /// Takes in a partition. Fails at anything that cannot follow from whole transfers, one after
-    /// the other:
-    /// - an entry that is not the account's after that order, or older than the one before it,
-    /// - an account whose last entry was seen to be newer,
-    /// - where nothing is open, an account here that lacks an order seen in this partition, or one
-    ///   before an order seen anywhere before: a worker begins the next one when the one before is
-    ///   committed everywhere.
+    /// Checks and records a read of a partition. Fails on anything that a sequence of atomic
+    /// transfers cannot produce:
+    /// - an entry that differs from the account's state after that order, or is older than the
+    ///   preceding entry;
+    /// - an account for which a newer entry was seen earlier;
+    /// - with no transaction open, an account that lacks an order seen in this partition, or an
+    ///   order preceding one seen earlier in any partition. A worker begins an order only after the
+    ///   previous one is committed everywhere.
     ///
-    /// Compaction may take away any entry but the last one of an account.
+    /// Compaction may remove any entry except the last one of an account.
     pub fn take(&mut self, partition: i32, seen: &Seen) -> Result<()> {
         let before = self.orders.clone();
         let mut here: BTreeMap<i32, Entry> = BTreeMap::new();
@@ -170,7 +173,7 @@ impl Reader {
             let due = self
                 .ledger(entry.worker())?
                 .entry(entry.account, entry.version);
-            ensure!(*entry == due, "{entry:?} where {due:?} is due");
+            ensure!(*entry == due, "found {entry:?}, expected {due:?}");
             ensure!(partition_of(entry.account) == partition, "{entry:?}");
             if let Some(older) = here.insert(entry.account, *entry) {
                 ensure!(older.version < entry.version, "{entry:?} after {older:?}");
@@ -183,7 +186,7 @@ impl Reader {
         for worker in 0..WORKERS {
             let own = here.values().filter(|e| e.worker() == worker);
             let seen_here = own.map(|e| e.version).max().unwrap_or(0);
-            // The last of those seen elsewhere may lack its marker here.
+            // The last order seen in another partition may not have its marker here yet.
             let certain = seen_here.max(before[worker as usize].saturating_sub(1));
             let accounts = accounts_of(worker).filter(|a| partition_of(*a) == partition);
             for account in accounts {
@@ -192,7 +195,8 @@ impl Reader {
                 let last = here.get(&account).copied().unwrap_or(opening);
                 ensure!(
                     !seen.is_settled() || last.version >= due.version,
-                    "a part of a transfer in partition {partition}: {last:?}, and {due:?} is committed"
+                    "a part of a transfer in partition {partition}: found {last:?}, but \
+                     {due:?} is committed"
                 );
                 let known = self.latest.insert(account, last).unwrap_or(opening);
                 ensure!(last.version >= known.version, "{last:?} after {known:?}");
@@ -202,8 +206,8 @@ impl Reader {
         Ok(())
     }
 
-    /// The partitions were read one after the other. Where all last entries of a worker are of the
-    /// same moment, their sum is what it was at first.
+    /// Ends a round in which the partitions were read in sequence. If a worker's latest entries
+    /// form a consistent state, their sum must equal the opening sum.
     pub fn end_round(&mut self) -> Result<()> {
         let mut whole = true;
         for worker in 0..WORKERS {
@@ -222,19 +226,22 @@ impl Reader {
         Ok(())
     }
 
-    /// At the end: of each worker exactly so many orders are in the accounts.
+    /// Final check: the accounts of each worker reflect exactly its number of `orders`.
     pub fn check_end(&mut self, orders: &[u64]) -> Result<()> {
         for (worker, &orders) in (0..).zip(orders) {
             let own = accounts_of(worker).filter_map(|a| self.latest.get(&a).copied());
             let own: Vec<Entry> = own.collect();
             let due = self.ledger(worker)?.after(orders);
-            ensure!(own == due, "worker {worker}: {own:?}, and {due:?} is due");
+            ensure!(
+                own == due,
+                "worker {worker}: found {own:?}, expected {due:?}"
+            );
         }
         Ok(())
     }
 }
 
-/// Entries that were committed in a partition by so many orders of each worker.
+/// Returns the number of entries committed to a partition, given each worker's number of orders.
 pub fn committed_entries(partition: i32, orders: &[u64]) -> usize {
     let mut count = 0;
     for (worker, &orders) in (0..).zip(orders) {
@@ -253,7 +260,7 @@ pub fn committed_entries(partition: i32, orders: &[u64]) -> usize {
 mod tests {
     use super::*;
 
-    /// The entries of a partition after orders of worker 0, all of them.
+    /// Returns all entries of a partition for the given orders of worker 0, uncompacted.
     fn seen(partition: i32, orders: std::ops::Range<u64>) -> Seen {
         let mut ledger = Ledger::of(0);
         let mut entries = Vec::new();
@@ -284,7 +291,7 @@ mod tests {
             let [(from, _), (to, _)] = order(1, *n);
             partition_of(from) == partition_of(to)
         });
-        assert!(both.count() > 5, "none within a partition");
+        assert!(both.count() > 5, "too few transfers within one partition");
     }
 
     #[test]
@@ -294,15 +301,17 @@ mod tests {
             for partition in 0..PARTITIONS {
                 reader
                     .take(partition, &seen(partition, 0..until))
-                    .expect("whole");
+                    .expect("whole transfers are accepted");
             }
-            reader.end_round().expect("the sum");
+            reader.end_round().expect("the sum is conserved");
         }
         for partition in 0..PARTITIONS {
             let mut compacted = seen(partition, 0..20);
             let keep = |e: &Entry| e.version > 12;
             compacted.entries.retain(keep);
-            reader.take(partition, &compacted).expect("whole");
+            reader
+                .take(partition, &compacted)
+                .expect("compacted transfers are accepted");
         }
         assert_eq!((reader.whole, reader.settled), (2, 9));
         assert!(reader.check_end(&[20, 0, 0]).is_ok());
@@ -313,21 +322,27 @@ mod tests {
     fn parts_of_transfers_are_noticed() {
         // Within a partition: accounts 0 and 3 share one.
         let within = (0..).find(|n| order(0, *n).iter().all(|o| partition_of(o.0) == 0));
-        let within = within.expect("one within a partition");
+        let within = within.expect("some transfer stays within a partition");
         let mut half = seen(0, 0..within + 1);
         half.entries.pop();
-        let error = Reader::new().take(0, &half).expect_err("a half");
+        let error = Reader::new()
+            .take(0, &half)
+            .expect_err("a partial transfer is rejected");
         assert!(error.to_string().contains("a part of"), "{error}");
         half.stable = 99;
-        Reader::new().take(0, &half).expect("hidden by another one");
+        Reader::new()
+            .take(0, &half)
+            .expect("an open transaction may hide part of a transfer");
 
-        // Across partitions: all that came before the last order seen anywhere.
+        // Across partitions: every order preceding the last one seen anywhere must be present.
         let missing = (1..).find(|n| order(0, *n - 1).iter().any(|o| partition_of(o.0) == 1));
-        let missing = missing.expect("one in partition 1");
+        let missing = missing.expect("some order touches partition 1");
         let from = (missing..).find(|n| order(0, *n).iter().any(|o| partition_of(o.0) == 0));
-        let until = from.expect("one in partition 0") + 1;
+        let until = from.expect("some order touches partition 0") + 1;
         let mut reader = Reader::new();
-        reader.take(0, &seen(0, 0..until)).expect("whole");
+        reader
+            .take(0, &seen(0, 0..until))
+            .expect("whole transfers are accepted");
         let mut lost = seen(1, 0..missing);
         let newest = lost.entries.iter().map(|e| e.version).max();
         lost.entries.retain(|e| Some(e.version) < newest);
@@ -343,7 +358,9 @@ mod tests {
         again.entries.push(again.entries[0]);
         assert!(Reader::new().take(1, &again).is_err());
         let mut reader = Reader::new();
-        reader.take(1, &seen(1, 0..9)).expect("whole");
+        reader
+            .take(1, &seen(1, 0..9))
+            .expect("whole transfers are accepted");
         let mut back = seen(1, 0..5);
         back.stable = 99;
         assert!(reader.take(1, &back).is_err());

@@ -1,11 +1,11 @@
-//! Amounts move between accounts in a compacted topic, in transactions that read, write and commit
-//! offsets, while brokers are killed and paused in turn: readers see whole transfers only, and the
-//! sum never changes.
+//! Bank transfer test. Transactions move amounts between accounts in a compacted topic and commit
+//! offsets, while brokers are alternately killed and paused. Readers must see only whole transfers,
+//! and the total must never change.
 //!
-//! Each worker takes its orders by number, the offset its group has committed; what order `n` moves
-//! follows from `n` (`ledger`). One transaction writes both accounts and commits the offset. A
-//! worker forgets everything now and then and reads its balances again from the log.
-//! `TRANSFER_SECONDS` (8) is how long it goes on.
+//! Each worker's next order number is its group's committed offset, and `ledger` derives the
+//! transfer from that number. One transaction writes both accounts and commits the offset. A worker
+//! periodically discards its state and rereads its balances from the log. `TRANSFER_SECONDS` sets
+//! the duration (default 8).
 
 mod ledger;
 
@@ -23,15 +23,15 @@ use tokio::sync::RwLock;
 use super::RECOVERY_LIMIT;
 
 const TOPIC: &str = "accounts";
-/// The orders: a partition a worker. Only its offsets are used.
+/// The order topic, with one partition per worker. Only its committed offsets are used.
 const ORDERS: &str = "orders";
 const GROUP: &str = "bank";
 const TIMEOUT_MS: i32 = 60_000;
-/// Transfers committed by all workers together before a fault ends.
+/// Number of transfers that the workers must commit in total before a fault ends.
 const STEP: u64 = 10;
 const PAUSE: Duration = Duration::from_secs(3);
 
-/// Small segments, compacted at once.
+/// Small segments that are compacted immediately.
 fn options() -> ClusterOptions {
     let setting = |name: &str, value: &str| (name.to_owned(), value.to_owned());
     ClusterOptions {
@@ -41,7 +41,7 @@ fn options() -> ClusterOptions {
             setting("log.retention.check.interval.ms", "200"),
             setting("log.cleaner.backoff.ms", "100"),
             setting("log.cleaner.min.cleanable.ratio", "0.01"),
-            // Markers and tombstones go as well.
+            // Compaction also removes markers and tombstones.
             setting("log.cleaner.delete.retention.ms", "1000"),
         ],
         ..ClusterOptions::default()
@@ -49,11 +49,11 @@ fn options() -> ClusterOptions {
 }
 
 struct Bank {
-    /// Workers share it for a step; whoever starts a broker again has it alone.
+    /// Workers take the read lock for each step. Restarting a broker takes the write lock.
     cluster: RwLock<Cluster>,
-    /// Of each partition: the end that workers were told of.
+    /// Per partition: the highest end offset that any response has confirmed.
     ends: Vec<AtomicI64>,
-    /// Of each worker: orders it knows to be committed.
+    /// Per worker: the number of orders that it knows to be committed.
     done: Vec<AtomicU64>,
     committed: AtomicU64,
     aborted: AtomicU64,
@@ -76,12 +76,12 @@ impl Bank {
         !self.closed.load(Ordering::Relaxed)
     }
 
-    /// Everything committed in a partition now. A broker that was away may not know yet that it
-    /// leads no more: what ends below something known is not told.
+    /// Reads all committed entries of a partition. A deposed leader may not know yet that it was
+    /// replaced, so a result that ends below a known end offset is discarded.
     async fn read(&self, partition: i32) -> Result<Seen> {
         let known = &self.ends[partition as usize];
         let least = known.load(Ordering::Acquire);
-        wait::until("a reader's answer", RECOVERY_LIMIT, async || {
+        wait::until("an up-to-date read", RECOVERY_LIMIT, async || {
             let cluster = self.cluster.read().await;
             let leader = topics::leader_of(&cluster, TOPIC, partition).await?;
             let read = read_committed(cluster.broker(leader), TOPIC, partition).await?;
@@ -99,18 +99,22 @@ impl Bank {
         .await
     }
 
-    /// A partition up to where it is replicated now, once everything below is decided.
+    /// Reads a partition once all transactions below its current high watermark are decided.
     async fn read_decided(&self, partition: i32) -> Result<Seen> {
         let mut until = None;
-        wait::until("everything to be decided", RECOVERY_LIMIT, async || {
-            let seen = self.read(partition).await?;
-            let until = *until.get_or_insert(seen.end);
-            Ok((seen.stable >= until).then_some(seen))
-        })
+        wait::until(
+            "all transactions to be decided",
+            RECOVERY_LIMIT,
+            async || {
+                let seen = self.read(partition).await?;
+                let until = *until.get_or_insert(seen.end);
+                Ok((seen.stable >= until).then_some(seen))
+            },
+        )
         .await
     }
 
-    /// Orders of a worker that are committed, once that is certain.
+    /// Returns the number of committed orders of a worker, once its offset is stable.
     async fn orders(&self, worker: i32) -> Result<u64> {
         let cluster = self.cluster.read().await;
         let offset = stable_offset(&cluster, GROUP, (ORDERS, worker)).await?;
@@ -118,15 +122,15 @@ impl Bank {
     }
 }
 
-/// How a worker's turn with one identity ended.
+/// How a worker's session with one producer epoch ended.
 enum Turn {
     Closed,
-    /// Forgets everything and begins anew, as after a crash.
+    /// The worker discards its state and restarts, as after a crash.
     Again,
 }
 
-/// Moves amounts until the bank closes. Whatever fails, the worker begins anew: its next identity
-/// ends or aborts what was open.
+/// Runs transfers until the bank closes. After any failure the worker restarts, and its next
+/// producer epoch completes or aborts the open transaction.
 async fn work(bank: &Bank, worker: i32) -> Result<()> {
     let mut last_error = None;
     let mut failed_since = None;
@@ -137,7 +141,7 @@ async fn work(bank: &Bank, worker: i32) -> Result<()> {
         match turn(bank, worker, turns).await {
             Ok(Turn::Closed) => break,
             Ok(Turn::Again) => failed_since = None,
-            // What the log shows is wrong for good.
+            // An invariant violation is permanent, so do not retry.
             Err(error) if error.is::<Wrong>() => return Err(error),
             Err(error) => last_error = Some(error),
         }
@@ -148,16 +152,16 @@ async fn work(bank: &Bank, worker: i32) -> Result<()> {
         let since = *failed_since.get_or_insert_with(Instant::now);
         if since.elapsed() > RECOVERY_LIMIT * 2 {
             let error = last_error.unwrap_or_else(|| anyhow::anyhow!("no error"));
-            return Err(error.context(format!("worker {worker} gets nowhere")));
+            return Err(error.context(format!("worker {worker} makes no progress")));
         }
     }
-    // What is left open is aborted.
+    // Abort any open transaction.
     let cluster = bank.cluster.read().await;
     TxnProducer::init(&cluster, &format!("worker-{worker}"), TIMEOUT_MS, false).await?;
     Ok(())
 }
 
-/// A worker has read what cannot be.
+/// A worker read a state that violates the invariants.
 #[derive(Debug)]
 struct Wrong(String);
 
@@ -169,8 +173,7 @@ impl std::fmt::Display for Wrong {
 
 impl std::error::Error for Wrong {}
 
-/// The balances of one worker's accounts, read from the log, are those after the orders it has
-/// committed.
+/// Checks that a worker's balances in the log equal those expected after its committed orders.
 async fn check_balances(bank: &Bank, worker: i32, ledger: &mut Ledger, orders: u64) -> Result<()> {
     let mut found = ledger.after(0).to_vec();
     for partition in 0..PARTITIONS {
@@ -182,7 +185,8 @@ async fn check_balances(bank: &Bank, worker: i32, ledger: &mut Ledger, orders: u
     }
     let due = ledger.after(orders);
     if found != due {
-        let text = format!("worker {worker} reads {found:?} after {orders} orders: {due:?} is due");
+        let text =
+            format!("worker {worker} read {found:?} after {orders} orders, expected {due:?}");
         return Err(Wrong(text).into());
     }
     Ok(())
@@ -190,7 +194,7 @@ async fn check_balances(bank: &Bank, worker: i32, ledger: &mut Ledger, orders: u
 
 async fn turn(bank: &Bank, worker: i32, number: u64) -> Result<Turn> {
     let id = format!("worker-{worker}");
-    // One of them is a client of before transaction version 2.
+    // One worker uses the protocol from before transaction version 2.
     let old = worker == 0;
     let mut producer = {
         let cluster = bank.cluster.read().await;
@@ -199,7 +203,9 @@ async fn turn(bank: &Bank, worker: i32, number: u64) -> Result<Turn> {
     let mut orders = bank.orders(worker).await?;
     let known = bank.done[worker as usize].load(Ordering::Relaxed);
     if orders < known {
-        let text = format!("worker {worker} has committed {known} orders, and {orders} are told");
+        let text = format!(
+            "worker {worker} committed {known} orders, but the coordinator reports {orders}"
+        );
         return Err(Wrong(text).into());
     }
     let mut ledger = Ledger::of(worker);
@@ -245,7 +251,7 @@ async fn turn(bank: &Bank, worker: i32, number: u64) -> Result<Turn> {
     Ok(Turn::Closed)
 }
 
-/// Reads on and on.
+/// Reads and checks all partitions until the bank closes.
 async fn watch(bank: &Bank) -> Result<Reader> {
     let mut reader = Reader::new();
     while bank.is_open() {
@@ -258,7 +264,7 @@ async fn watch(bank: &Bank) -> Result<Reader> {
     Ok(reader)
 }
 
-/// Waits until the workers have committed that many more.
+/// Waits until the workers have committed `STEP` more transfers.
 async fn progress(bank: &Bank) -> Result<()> {
     let goal = bank.committed.load(Ordering::Relaxed) + STEP;
     wait::until("further transfers", RECOVERY_LIMIT, async || {
@@ -268,8 +274,8 @@ async fn progress(bank: &Bank) -> Result<()> {
     .await
 }
 
-/// Kills and pauses brokers in turn until `end`, each at least once, and then closes the bank,
-/// whatever happens; how many it has struck.
+/// Alternately kills and pauses brokers until `end`, at least once each, then closes the bank even
+/// on failure. Returns the number of faults injected.
 async fn strike(bank: &Bank, end: Instant) -> Result<u64> {
     let mut struck = 0;
     let result = strike_until(bank, end, &mut struck).await;
@@ -285,14 +291,14 @@ async fn strike_until(bank: &Bank, end: Instant, struck: &mut u64) -> Result<()>
             bank.cluster.read().await.broker(victim).strike()?;
             progress(bank).await?;
             let mut cluster = bank.cluster.write().await;
-            wait::until("the broker to be gone", RECOVERY_LIMIT, async || {
+            wait::until("the broker to exit", RECOVERY_LIMIT, async || {
                 Ok(cluster.broker_mut(victim).take_ended()?.map(drop))
             })
             .await?;
             cluster.restart(victim).await?;
         } else {
             bank.cluster.read().await.broker(victim).pause()?;
-            // The fault itself, not a wait for something.
+            // This sleep is the duration of the fault, not a wait for a condition.
             tokio::time::sleep(PAUSE).await;
             bank.cluster.read().await.broker(victim).resume()?;
         }
@@ -301,14 +307,17 @@ async fn strike_until(bank: &Bank, end: Instant, struck: &mut u64) -> Result<()>
     progress(bank).await
 }
 
-/// Everything is decided: each order has its effect once, and compaction has taken most of the
-/// entries.
+/// Final check, once all transactions are decided: each order was applied exactly once, and
+/// compaction has removed entries.
 async fn check_end(bank: &Bank, reader: &mut Reader) -> Result<usize> {
     let mut orders = Vec::new();
     for (worker, done) in (0..).zip(&bank.done) {
         let committed = bank.orders(worker).await?;
         let done = done.load(Ordering::Relaxed);
-        ensure!(committed >= done, "{committed} of {done} orders are left");
+        ensure!(
+            committed >= done,
+            "only {committed} of {done} orders are committed"
+        );
         orders.push(committed);
     }
     let mut left = 0;
@@ -345,8 +354,8 @@ async fn transfers_are_whole_while_brokers_are_killed_and_paused() -> Result<()>
     let (mut reader, struck) = (reader.context("the reader")?, struck.context("faults")?);
     let left = check_end(&bank, &mut reader).await?;
     println!(
-        "{} transfers committed, {} aborted, {struck} faults; {} partitions seen settled, {} rounds of one moment; \
-         {left} entries are left",
+        "{} transfers committed, {} aborted, {struck} faults; {} settled partition reads, {} \
+         consistent rounds; {left} entries remain",
         bank.committed.load(Ordering::Relaxed),
         bank.aborted.load(Ordering::Relaxed),
         reader.settled,

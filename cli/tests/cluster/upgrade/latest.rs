@@ -1,5 +1,5 @@
-//! The rolling upgrade from the latest release, under load, with queues, TLS between brokers, users,
-//! ACLs and quotas. It holds whether or not the current build has a newer `metadata.version`.
+//! Rolling upgrade from the latest release under load, with queues, inter-broker TLS, users, ACLs
+//! and quotas. The test applies whether or not the current build has a newer `metadata.version`.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -26,16 +26,16 @@ const LATEST: u32 = 6;
 const PASSWORD: &str = "secret";
 const BYTE_RATE: f64 = 1e9;
 
-/// A cluster that enforces ACLs. Clients of the plain listeners are super users.
+/// A cluster that enforces ACLs. Clients of the plaintext listeners are super users.
 struct SecuredCluster {
     cluster: Cluster,
     sasl_listeners: BTreeMap<BrokerId, String>,
-    /// Each has a quota, and may use the queue but not [`TOPIC`].
+    /// Each user has a quota, and may use the queue but not [`TOPIC`].
     users: Vec<String>,
 }
 
 impl SecuredCluster {
-    /// Three brokers of the latest release.
+    /// Starts three brokers of the latest release.
     async fn start() -> Result<Self> {
         let authorizer = "'org.apache.kafka.metadata.authorizer.StandardAuthorizer'";
         let settings = [
@@ -99,7 +99,7 @@ impl SecuredCluster {
         Ok(())
     }
 
-    /// The broker authenticates every user so far, and has their ACLs and quotas.
+    /// Checks that the broker authenticates every user added so far, and has their ACLs and quotas.
     async fn check_access(&self, id: BrokerId) -> Result<()> {
         let listener = &self.sasl_listeners[&id];
         let plain = self.cluster.broker(id).kafka.to_string();
@@ -189,7 +189,10 @@ async fn the_latest_release_upgrades_and_rolls_back_under_load() -> Result<()> {
     change(&mut secured.cluster, 1).await?;
 
     let found = level(&secured.cluster, 1, METADATA).await?.0;
-    ensure!(u32::try_from(found)? == LATEST, "raised to {found} unasked");
+    ensure!(
+        u32::try_from(found)? == LATEST,
+        "metadata.version was raised to {found} automatically"
+    );
     if NEWEST > LATEST {
         raise(&secured.cluster).await?;
         release_is_refused(&mut secured.cluster, 3, LATEST).await?;

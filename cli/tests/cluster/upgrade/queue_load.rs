@@ -53,7 +53,7 @@ pub(super) struct QueueLoad {
     worker: JoinHandle<Result<()>>,
 }
 
-/// Creates the topic, and lets the queue begin at its first record.
+/// Creates the topic, and configures the queue to start at the earliest offset.
 pub(super) async fn create(cluster: &Cluster) -> Result<()> {
     topics::create(cluster, TOPIC, PARTITIONS, 3).await?;
     let earliest = "share.auto.offset.reset=earliest";
@@ -75,7 +75,7 @@ impl QueueLoad {
         })
     }
 
-    /// Waits until a job of every partition that is produced from now on has been acknowledged.
+    /// Waits until a newly produced job has been acknowledged in every partition.
     pub(super) async fn progress(&self) -> Result<()> {
         let earlier = self.shared.history().produced.clone();
         wait::until("new jobs to be acknowledged", RECOVERY_LIMIT, async || {
@@ -125,7 +125,7 @@ async fn produce(producer: Producer, shared: Arc<Shared>) -> Result<()> {
         }
         let record = Record::new(TOPIC, "job").with_partition(partition);
         let position = producer.send(record).await?.await?;
-        let offset = position.offset.context("the job's offset")?;
+        let offset = position.offset.context("the job has no offset")?;
         shared.history().produced.insert((partition, offset));
         tokio::time::sleep(PRODUCE_INTERVAL).await;
     }

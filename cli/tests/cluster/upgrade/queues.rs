@@ -1,5 +1,5 @@
-//! From the last build without share groups: whoever asks for them is told to wait until the level
-//! is raised, and until then the old build can come back.
+//! Upgrade from the last build without share groups. Share group requests are rejected until the
+//! feature level is raised, and until then a rollback is possible.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -25,22 +25,23 @@ use crate::features::{level, update};
 use crate::tool_requests::{SET, alter};
 use crate::{RECOVERY_LIMIT, judge};
 
-/// The newest `metadata.version` of the build before.
+/// The newest `metadata.version` of the older build.
 const BEFORE: u32 = 5;
 const SHARE: &str = "share.version";
 const TOPIC: &str = "jobs";
 const PARTITIONS: i32 = 3;
 const GROUP: &str = "workers";
-/// A member that hears nothing for so long asks anew.
+/// A member retries if it gets no response within this time.
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
-/// Kafka's type of such resources.
+/// Kafka's config resource type for groups.
 const GROUP_RESOURCE: i8 = 32;
 
 fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
-/// Members are refused as by Apache Kafka with the feature off, and it cannot be turned on.
+/// Checks that members are rejected as by Apache Kafka with the feature disabled, and that the
+/// feature cannot be enabled.
 async fn nothing_new_is_written(cluster: &Cluster, broker: &Broker) -> Result<()> {
     let mut wire = Wire::connect(broker.kafka).await?;
     let join = ShareGroupHeartbeatRequest::default()
@@ -66,19 +67,20 @@ async fn nothing_new_is_written(cluster: &Cluster, broker: &Broker) -> Result<()
         codes == [ResponseError::UnsupportedVersion.code(); 3],
         "{codes:?}"
     );
-    // Older builds know no such setting, and keep it. Leadership of the metadata may just be moving.
-    wait::until("a setting of the group", RECOVERY_LIMIT, async || {
+    // Older builds do not know this config, but preserve it. Retry, because metadata leadership may
+    // be changing.
+    wait::until("the group config to be set", RECOVERY_LIMIT, async || {
         let earliest = [("share.auto.offset.reset", SET, Some("earliest"))];
         let (code, _) = alter(&mut wire, GROUP_RESOURCE, GROUP, &earliest).await?;
         Ok((code == 0).then_some(()))
     })
     .await?;
     let refused = update(cluster, SHARE, 1, UPGRADE, false).await?;
-    ensure!(refused != 0, "{SHARE} is on");
+    ensure!(refused != 0, "{SHARE} was enabled");
     Ok(())
 }
 
-/// A member at the leader of a partition, for that partition.
+/// Opens a share session for one partition on that partition's leader.
 async fn member(cluster: &Cluster, name: &str, partition: i32) -> Result<ShareSession> {
     let leader = topics::leader_of(cluster, TOPIC, partition).await?;
     let stream = TcpStream::connect(cluster.broker(leader).kafka).await?;
@@ -92,7 +94,7 @@ async fn member(cluster: &Cluster, name: &str, partition: i32) -> Result<ShareSe
     }))
 }
 
-/// What a member gets and accepts of a partition, as soon as there is something.
+/// Waits until a member acquires records of a partition, accepts them and returns them.
 async fn work(cluster: &Cluster, name: &str, partition: i32) -> Result<Vec<Taken>> {
     let appetite = Appetite {
         records: 50,
@@ -100,11 +102,14 @@ async fn work(cluster: &Cluster, name: &str, partition: i32) -> Result<Vec<Taken
         wait_ms: 500,
     };
     wait::until("records for a member", RECOVERY_LIMIT, async || {
-        // The partition may just have got another leader.
+        // The partition's leader may just have changed.
         let attempt = async {
             let mut session = member(cluster, name, partition).await?;
             let answer = session.fetch(appetite, &Said::new()).await?;
-            let taken = answer.taken()?.remove(&partition).context("nothing yet")?;
+            let taken = answer
+                .taken()?
+                .remove(&partition)
+                .context("no records yet")?;
             let accepted = taken.iter().map(|one| (one.offset, Settled::Accept));
             let said = BTreeMap::from([(partition, accepted.collect())]);
             let told = session.close(&said).await?.told;
@@ -113,15 +118,15 @@ async fn work(cluster: &Cluster, name: &str, partition: i32) -> Result<Vec<Taken
             anyhow::Ok(taken)
         };
         let done = timeout(ANSWER_LIMIT, attempt).await;
-        let done = done.context("no answer in time").flatten();
+        let done = done.context("response timed out").flatten();
         Ok(done.inspect_err(|error| println!("{name}: {error:#}")).ok())
     })
     .await
 }
 
-/// Members share the records of each partition, whoever leads it.
+/// Checks that members share the records of each partition across leader changes.
 async fn share_groups_work(cluster: &mut Cluster) -> Result<()> {
-    // As whoever joins a group does first: these members only take records.
+    // Contact the coordinator first, as a joining member would. These members only fetch.
     let admin = Admin::new(ClientConfig::new(&cluster.bootstrap())).await?;
     admin.group_offsets(GROUP).await?;
     let mut done: BTreeSet<(i32, i64)> = BTreeSet::new();
@@ -134,7 +139,7 @@ async fn share_groups_work(cluster: &mut Cluster) -> Result<()> {
                 let taken = work(cluster, name, partition).await?;
                 for one in taken {
                     let place = (partition, one.offset);
-                    ensure!(done.insert(place), "{place:?} comes again");
+                    ensure!(done.insert(place), "{place:?} was delivered twice");
                 }
             }
         }
@@ -161,7 +166,7 @@ async fn share_groups_wait_until_no_older_build_can_come_back() -> Result<()> {
         load.progress(100, RECOVERY_LIMIT).await?;
         nothing_new_is_written(&cluster, cluster.broker(id)).await?;
     }
-    // One has all that the others have written.
+    // Roll back one broker, which must be able to read everything that the others have written.
     for old in [true, false] {
         let binary = if old {
             previous_binary(BEFORE)?
@@ -176,10 +181,10 @@ async fn share_groups_wait_until_no_older_build_can_come_back() -> Result<()> {
     raise(&cluster).await?;
     ensure!(
         level(&cluster, 1, SHARE).await?.0 == 0,
-        "nobody has asked for it"
+        "share groups were enabled automatically"
     );
-    wait::until("share groups to be on", RECOVERY_LIMIT, async || {
-        // Once all brokers have told what they know.
+    wait::until("share groups to be enabled", RECOVERY_LIMIT, async || {
+        // This succeeds once all brokers have reported their supported features.
         let code = update(&cluster, SHARE, 2, UPGRADE, false).await?;
         Ok((code == 0).then_some(()))
     })

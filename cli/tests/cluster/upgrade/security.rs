@@ -1,5 +1,6 @@
-//! From a build without users, quotas and TLS between brokers. Their settings are taken at once; the
-//! rest waits until the level is raised, and until then the old build can come back.
+//! Upgrade from a build without users, quotas and inter-broker TLS. Their settings are accepted
+//! immediately. Everything else waits until the feature level is raised, and until then a rollback
+//! is possible.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -25,12 +26,12 @@ use crate::{RECOVERY_LIMIT, judge};
 const TOPIC: &str = "guarded";
 const PARTITIONS: i32 = 3;
 
-/// Where clients log in: at another address of this machine, by a port that is the broker's there.
+/// Address of the SASL listener: the broker's HTTP port number on a second loopback address.
 fn with_login(broker: &Broker) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 2], broker.http.port()))
 }
 
-/// Gives a broker a listener with a login, and TLS for those who have it.
+/// Adds a SASL listener to a broker, and makes it accept TLS from peers that support it.
 fn secure(broker: &Broker, plain: &str, authority: &Authority) -> Result<()> {
     fs::write(keystore(broker), authority.certify("broker")?.keystore())?;
     let before = format!("listeners = \"{}\"\n", broker.kafka);
@@ -43,7 +44,8 @@ fn secure(broker: &Broker, plain: &str, authority: &Authority) -> Result<()> {
     set(broker, &plain.replace(&before, &after), "accept", authority)
 }
 
-/// Whoever asks a broker of the present build for users and quotas is told to raise the level.
+/// Checks that a broker of the current build rejects user and quota changes until the level is
+/// raised.
 async fn nothing_new_is_written(broker: &Broker) -> Result<()> {
     let mut wire = Wire::connect(broker.kafka).await?;
     let ann = EntityData::default()
@@ -69,7 +71,7 @@ async fn nothing_new_is_written(broker: &Broker) -> Result<()> {
     let too_old = ResponseError::UnsupportedVersion.code();
     ensure!(codes == [too_old; 2], "{quota:?} {user:?}");
 
-    // Older builds know no such setting, and keep it.
+    // Older builds do not know this config, but preserve it.
     let hosts = [("peer.hosts", SET, Some("*.example.com"))];
     let (code, told) = alter(&mut wire, BROKER_RESOURCE, "", &hosts).await?;
     ensure!(code == 0, "{told}");
@@ -109,14 +111,18 @@ async fn users_wait_until_no_older_build_can_come_back() -> Result<()> {
     }
 
     raise(&cluster).await?;
-    wait::until("the first user to log in", RECOVERY_LIMIT, async || {
-        let client = ClientConfig::new(&with_login(cluster.broker(2)).to_string());
-        let sasl = Sasl::scram(ScramHash::Sha256, "admin", "secret");
-        let Ok(admin) = Admin::new(client.with_sasl(sasl)).await else {
-            return Ok(None);
-        };
-        Ok(admin.describe_users(None).await.is_ok().then_some(()))
-    })
+    wait::until(
+        "the first user to authenticate",
+        RECOVERY_LIMIT,
+        async || {
+            let client = ClientConfig::new(&with_login(cluster.broker(2)).to_string());
+            let sasl = Sasl::scram(ScramHash::Sha256, "admin", "secret");
+            let Ok(admin) = Admin::new(client.with_sasl(sasl)).await else {
+                return Ok(None);
+            };
+            Ok(admin.describe_users(None).await.is_ok().then_some(()))
+        },
+    )
     .await?;
     cluster.command(&["quota", "set", "--user", "admin", "--produce", "1GB"])?;
 
