@@ -1,5 +1,5 @@
-//! Consumer groups (KIP-848): members that are slow, die or change the protocol, and
-//! coordinators that are killed. The members are our own client's; `tests/interop` has others.
+//! Consumer groups (KIP-848) with members that are slow, crash or change protocol, and coordinators
+//! that are killed. The members use Tidelog's own client; `tests/interop` covers other clients.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -23,7 +23,7 @@ use super::RECOVERY_LIMIT;
 const TOPIC: &str = "read-by-next-groups";
 const PARTITIONS: i32 = 6;
 
-/// Three brokers that expect heartbeats often and miss members soon.
+/// Starts three brokers with a short heartbeat interval and session timeout.
 async fn start() -> Result<Cluster> {
     let settings = [
         ("group.initial.rebalance.delay.ms", "0"),
@@ -43,7 +43,7 @@ async fn start() -> Result<Cluster> {
     Ok(cluster)
 }
 
-/// What all members of a group have seen and done, in the order in which they did.
+/// The records that the members of a group have read and committed.
 #[derive(Default)]
 struct Diary {
     seen: BTreeMap<i32, BTreeSet<i64>>,
@@ -95,7 +95,7 @@ impl RebalanceHook for Slow {
     }
 }
 
-/// A running member. Being dropped is its death: nobody is told.
+/// A running member. Dropping it simulates a crash: it does not leave the group.
 struct Member {
     task: JoinHandle<Result<()>>,
     leaves: Arc<AtomicBool>,
@@ -114,7 +114,7 @@ impl Member {
     }
 }
 
-/// A group, its members and their diary.
+/// A group and the history of its members.
 struct Group {
     bootstrap: String,
     name: &'static str,
@@ -130,7 +130,7 @@ impl Group {
         }
     }
 
-    /// A member of the consumer protocol.
+    /// Adds a member that uses the consumer protocol.
     fn add(&self, member: &'static str) -> Member {
         let config = GroupConfig::new(self.name).assigned_by_broker();
         self.add_as(member, config, Slow::default())
@@ -153,7 +153,7 @@ impl Group {
         Member { task, leaves }
     }
 
-    /// Waits until so many more records have been read.
+    /// Waits until `more` additional records have been read.
     async fn progress(&self, more: usize) -> Result<()> {
         let from = open(&self.diary).count();
         wait::until("more records read", RECOVERY_LIMIT, async || {
@@ -170,7 +170,7 @@ impl Group {
         .await
     }
 
-    /// Waits until every record there is has been read.
+    /// Waits until all records have been read.
     async fn reads_all(&self, cluster: &Cluster) -> Result<()> {
         let mut ends = BTreeMap::new();
         for partition in 0..PARTITIONS {
@@ -192,7 +192,7 @@ impl Group {
     fn judge(&self) -> Result<()> {
         let diary = open(&self.diary);
         println!(
-            "{}: {} records, {} read again",
+            "{}: {} records, {} redelivered",
             self.name,
             diary.count(),
             diary.again
@@ -201,13 +201,13 @@ impl Group {
         Ok(())
     }
 
-    /// As its coordinator lists it: type and state.
+    /// The group's type and state, as its coordinator lists them.
     async fn kind(&self, cluster: &Cluster) -> Result<(String, String)> {
         let mine = wait::until("the group is listed", RECOVERY_LIMIT, async || {
             let coordinator = group::coordinator(cluster, self.name).await?;
             let mut wire = Wire::connect(coordinator.kafka).await?;
             let listed = group::list(&mut wire, &ListGroupsRequest::default(), 5).await?;
-            // Its coordinator may have moved between the two questions.
+            // The coordinator may have moved between the two requests.
             Ok(listed
                 .into_iter()
                 .find(|g| g.group_id.as_str() == self.name))
@@ -217,7 +217,7 @@ impl Group {
     }
 }
 
-/// Reads, notes and commits until told to leave.
+/// Reads, records and commits until `leaves` is set.
 async fn consume(
     consumer: &mut Consumer,
     member: &'static str,
@@ -237,13 +237,15 @@ async fn consume(
         {
             let mut diary = open(diary);
             if next.get(&partition) != Some(&first) {
-                // It begins, or begins again: where the last commit was, and with nothing left out.
+                // The member starts or restarts on this partition. It must neither go below the
+                // last commit nor skip records.
                 let committed = diary.committed.get(&partition).copied().unwrap_or(0);
                 let seen = diary.seen.get(&partition).and_then(BTreeSet::last);
                 let unseen = seen.map_or(0, |last| last + 1);
                 if first < committed || first > unseen {
                     diary.wrong.push(format!(
-                        "{member}, {partition}: begins at {first}, committed {committed}, unseen {unseen}"
+                        "{member}, {partition}: starts at {first}, committed {committed}, \
+                         first unread offset {unseen}"
                     ));
                 }
             }
@@ -267,7 +269,7 @@ async fn consume(
     }
 }
 
-/// The point of the protocol.
+/// This is the main benefit of the protocol.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_is_slow_to_revoke_stops_nobody_else() -> Result<()> {
     let cluster = start().await?;
@@ -277,19 +279,23 @@ async fn a_member_that_is_slow_to_revoke_stops_nobody_else() -> Result<()> {
     let _slow = group.add_as("slow", config, slow.clone());
     let writer = load::Load::start(&cluster.bootstrap(), TOPIC, PARTITIONS).await?;
     group.reads("slow").await?;
-    // The second joins once the first has given half up; from then on both hold three partitions.
+    // The second member gets half of the partitions once the first has revoked them. Each then owns
+    // three.
     let _quick = group.add("quick");
     group.reads("quick").await?;
     group.reads("slow").await?;
     group.reads("quick").await?;
 
-    // The third needs one partition of each. It reads what the quick one gave up at once.
+    // The third member needs one partition from each. It immediately reads the one that the quick
+    // member revokes.
     let gate = slow.gate.lock().await;
     let before = slow.revocations.load(Ordering::Relaxed);
     let _third = group.add("third");
-    wait::until("the slow one to be revoking", RECOVERY_LIMIT, async || {
-        Ok((slow.revocations.load(Ordering::Relaxed) > before).then_some(()))
-    })
+    wait::until(
+        "the slow member starts revoking",
+        RECOVERY_LIMIT,
+        async || Ok((slow.revocations.load(Ordering::Relaxed) > before).then_some(())),
+    )
     .await?;
     for _ in 0..10 {
         group.reads("third").await?;
@@ -313,7 +319,7 @@ async fn a_group_reads_everything_while_members_and_coordinators_die() -> Result
     for member in ["first", "second", "third"] {
         group.reads(member).await?;
     }
-    // One dies without a word, one leaves, another comes.
+    // One member crashes, one leaves and another joins.
     drop(first);
     let _fourth = group.add("fourth");
     group.reads("fourth").await?;
@@ -347,7 +353,7 @@ async fn a_group_changes_its_protocol_while_it_reads_and_changes_it_back() -> Re
     let (kind, _) = group.kind(&cluster).await?;
     ensure!(kind == "classic", "{kind}");
 
-    // One comes with the consumer protocol: the others go on with theirs.
+    // A member joins with the consumer protocol. The others keep using the classic protocol.
     let new = group.add("new");
     for member in ["new", "old", "older"] {
         group.reads(member).await?;
@@ -356,13 +362,13 @@ async fn a_group_changes_its_protocol_while_it_reads_and_changes_it_back() -> Re
     ensure!(kind == "consumer", "{kind}");
     group.progress(STEP).await?;
 
-    // It leaves: only members of the classic protocol are left.
+    // That member leaves, so only classic members remain.
     new.leave().await?;
     let (kind, state) = group.kind(&cluster).await?;
     ensure!(kind == "classic", "{kind} {state}");
     group.progress(STEP).await?;
 
-    // Once more, and now the old ones leave.
+    // Upgrade again, and this time the classic members leave.
     let _new = group.add("newer");
     group.reads("newer").await?;
     old.leave().await?;

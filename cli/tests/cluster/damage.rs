@@ -1,4 +1,4 @@
-//! Damaged, missing and foreign files: they are told of, and never served as if they were right.
+//! Corrupt, missing and foreign files are reported and never served as valid data.
 
 use std::fs;
 use std::os::unix::fs::FileExt;
@@ -19,17 +19,18 @@ use super::{RECOVERY_LIMIT, judge};
 const STEP: u64 = 300;
 const READER: ProcessId = 1;
 
-/// A broker that cannot go on says so soon.
+/// The time allowed for a broker to exit after a fatal error.
 const END_LIMIT: Duration = Duration::from_secs(30);
 
-/// Waits until a started broker has ended by itself with a failure; what it printed since.
+/// Waits until a started broker exits with a failure, and returns its log from byte
+/// `printed_before` on.
 pub async fn ended(broker: &mut Broker, printed_before: usize) -> Result<String> {
-    let what = format!("broker {} ends by itself", broker.id);
+    let what = format!("broker {} exits", broker.id);
     let status = wait::until(&what, END_LIMIT, async || broker.take_ended()).await;
     let log = fs::read_to_string(&broker.log_path)?;
     let said = log[printed_before..].to_owned();
     let status = status.with_context(|| said.clone())?;
-    ensure!(!status.success(), "it ended as if all were well: {said}");
+    ensure!(!status.success(), "the broker exited successfully: {said}");
     Ok(said)
 }
 
@@ -50,13 +51,13 @@ async fn a_broker_whose_disk_was_wiped_is_refused() -> Result<()> {
     let before = printed_bytes(cluster.broker(2));
     cluster.start_one(2)?;
     let said = ended(cluster.broker_mut(2), before).await?;
-    println!("a wiped broker says: {said}");
+    println!("log of the wiped broker: {said}");
     ensure!(
         said.contains("tidelog: ") && said.contains("broker 2"),
         "{said}"
     );
     load.progress(STEP, RECOVERY_LIMIT).await?;
-    // With its own data it may come back.
+    // The broker can rejoin with its original data.
     fs::remove_dir_all(&cluster.broker(2).data_dir)?;
     fs::rename(&kept, &cluster.broker(2).data_dir)?;
     cluster.restart(2).await?;
@@ -90,7 +91,7 @@ async fn a_data_folder_of_another_broker_or_cluster_is_refused() -> Result<()> {
     let before = printed_bytes(cluster.broker(2));
     cluster.start_one(2)?;
     let said = ended(cluster.broker_mut(2), before).await?;
-    println!("a broker with another cluster's folder says: {said}");
+    println!("log of a broker with another cluster's data directory: {said}");
     ensure!(
         said.contains("tidelog: ") && said.contains("cluster"),
         "{said}"
@@ -101,7 +102,7 @@ async fn a_data_folder_of_another_broker_or_cluster_is_refused() -> Result<()> {
     other.restart(2).await
 }
 
-/// Starts a broker with that data on other ports, which has to fail; what it says.
+/// Starts a broker with `data_dir` on other ports, expects it to fail and returns its error output.
 fn start_elsewhere(id: BrokerId, data_dir: &str) -> Result<String> {
     let id = format!("broker.id={id}");
     let data_dir = format!("data.dir={data_dir}");
@@ -115,7 +116,7 @@ fn start_elsewhere(id: BrokerId, data_dir: &str) -> Result<String> {
         });
     }
     let output = dev::run(&args)?;
-    ensure!(!output.status.success(), "it started");
+    ensure!(!output.status.success(), "the broker started");
     Ok(String::from_utf8_lossy(&output.stderr).into_owned())
 }
 
@@ -128,7 +129,7 @@ fn flip(path: &Path, at: u64) -> Result<()> {
     Ok(file.sync_all()?)
 }
 
-/// The journal file with the most bytes in it, and a place in their middle.
+/// Returns the journal file with the most data, and a position in the middle of that data.
 fn middle_of_the_journal(broker: &Broker) -> Result<(PathBuf, u64)> {
     let mut best: Option<(usize, PathBuf, u64)> = None;
     for entry in fs::read_dir(broker.data_dir.join("journal"))? {
@@ -160,28 +161,33 @@ async fn a_damaged_journal_is_told_of_and_never_served() -> Result<()> {
     let before = printed_bytes(cluster.broker(2));
     cluster.start_one(2)?;
     let broker = cluster.broker_mut(2);
-    let refused = wait::until("it serves or it ends", RECOVERY_LIMIT, async || {
-        if let Some(status) = broker.take_ended()? {
-            ensure!(!status.success(), "it ended as if all were well");
-            return Ok(Some(true));
-        }
-        Ok(broker.is_ready().await.then_some(false))
-    })
+    let refused = wait::until(
+        "the broker becomes ready or exits",
+        RECOVERY_LIMIT,
+        async || {
+            if let Some(status) = broker.take_ended()? {
+                ensure!(!status.success(), "the broker exited successfully");
+                return Ok(Some(true));
+            }
+            Ok(broker.is_ready().await.then_some(false))
+        },
+    )
     .await?;
     let said = fs::read_to_string(&broker.log_path)?[before..].to_owned();
-    println!("with a damaged journal (refused: {refused}): {said}");
+    println!("log with a corrupt journal (exited: {refused}): {said}");
     ensure!(
         said.contains("damage"),
-        "it says nothing of the damage: {said}"
+        "the log does not report the corruption: {said}"
     );
     let file = path.file_name().and_then(|name| name.to_str());
     ensure!(
         said.contains(file.context("a name")?),
-        "it does not name the file: {said}"
+        "the log does not name the file: {said}"
     );
     load.progress(STEP, RECOVERY_LIMIT).await?;
     if refused {
-        // It has not touched what it could not read: once repaired, everything is there.
+        // The broker has not modified the unreadable file, so undoing the corruption restores all
+        // data.
         flip(&path, at)?;
         cluster.restart(2).await?;
     }
@@ -190,8 +196,8 @@ async fn a_damaged_journal_is_told_of_and_never_served() -> Result<()> {
     Ok(())
 }
 
-/// The seeds alone are a majority of five voters, and lack what the damaged one committed with the
-/// two that joined later.
+/// The seed brokers alone are a majority of the five voters, but they lack the metadata that the
+/// corrupt broker committed with the two later ones.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rebuild_keeps_the_metadata_that_only_later_voters_have() -> Result<()> {
     let mut cluster = Cluster::start().await?;
@@ -211,7 +217,7 @@ async fn a_rebuild_keeps_the_metadata_that_only_later_voters_have() -> Result<()
     };
     let create = ["topic", "create", "kept", "-p", "1", "-r", "3"];
     wait::until("the topic is created", RECOVERY_LIMIT, async || {
-        // The controller may be among the dead, and an attempt may have an unknown outcome.
+        // The controller may have been killed, and an attempt may have an unknown outcome.
         let _ = cluster.command(&create);
         exists(&cluster, 1).await
     })
@@ -250,8 +256,8 @@ async fn a_rebuild_keeps_the_metadata_that_only_later_voters_have() -> Result<()
     .await
 }
 
-/// Two replicas are a majority together only. The one that has lost its past votes for the other,
-/// which has all that both have acknowledged, even though a third is asked to join meanwhile.
+/// With two replicas, a majority needs both. The replica that lost its log votes for the other,
+/// which has every acknowledged record, even though a third replica is being added meanwhile.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_journal_of_one_of_two_replicas_loses_nothing() -> Result<()> {
     let mut cluster = Cluster::start().await?;
@@ -270,7 +276,7 @@ async fn a_damaged_journal_of_one_of_two_replicas_loses_nothing() -> Result<()> 
     cluster.start_one(2)?;
     let back = Instant::now();
     wait::until(
-        "writes go on in all partitions",
+        "writes resume in all partitions",
         RECOVERY_LIMIT,
         async || {
             let mut partitions = 0..3;
@@ -294,8 +300,8 @@ async fn a_damaged_journal_of_one_of_two_replicas_loses_nothing() -> Result<()> 
     Ok(())
 }
 
-/// A byte changes in a closed segment: a replica that copies the partition gets it from another
-/// one, and whoever reads it is told to come again, when the damage is mended.
+/// A byte is corrupted in a closed segment. A replica that needs a snapshot gets it from another
+/// broker, and a consumer gets a retriable error until the segment is repaired.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_segment_is_neither_copied_nor_served_and_is_mended() -> Result<()> {
     let setting = |name: &str, value: &str| (name.to_owned(), value.to_owned());
@@ -303,7 +309,7 @@ async fn a_damaged_segment_is_neither_copied_nor_served_and_is_mended() -> Resul
         settings: vec![
             setting("log.segment.bytes", "1048576"),
             setting("journal.file.bytes", "4194304"),
-            // Whoever leads first is written to all the time.
+            // The first leader must receive all writes.
             setting("auto.leader.rebalance.enable", "false"),
         ],
         ..ClusterOptions::default()
@@ -322,38 +328,38 @@ async fn a_damaged_segment_is_neither_copied_nor_served_and_is_mended() -> Resul
     damage_segment(&cluster, leader, topic)?;
     let end = read::end_offset(at, topic, 0).await?;
     cluster.restart(away).await?;
-    // From the leader, which asks it to copy, it gets what fails its checksum.
+    // The leader offers a snapshot, but its data fails the checksum.
     let copied = read::read_replica(cluster.broker(away).kafka, topic, 0, end).await?;
     history.assign(1, &["damaged-segment-0"]);
     history.poll_ok(1, "damaged-segment-0", copied);
     let report = tidelog_jepsen::check::all(&history);
     ensure!(report.is_valid(), "{report}");
     let same = segments::compare(cluster.broker(away), cluster.broker(third), topic, 0, end)?;
-    ensure!(same >= 40 << 20, "only {same} bytes are on both");
+    ensure!(same >= 40 << 20, "only {same} bytes match");
     let said = fs::read_to_string(&cluster.broker(away).log_path)?;
     ensure!(
         said.contains("checksum"),
-        "it copied without a look at the damaged part: {said}"
+        "the transfer did not report the corrupt data: {said}"
     );
     mended(&cluster, leader, topic, 1).await?;
 
-    // The same once more for a consumer.
+    // The same for a consumer.
     damage_segment(&cluster, third, topic)?;
     let third_at = cluster.broker(third).kafka;
     match read::read_replica_once(third_at, topic, 0, end).await {
-        Ok(_) => bail!("nobody noticed the damaged segment"),
-        Err(error) => println!("reading the damaged segment: {error:#}"),
+        Ok(_) => bail!("the corrupt segment was served without an error"),
+        Err(error) => println!("reading the corrupt segment: {error:#}"),
     }
     mended(&cluster, third, topic, 1).await?;
     read::read_replica_once(third_at, topic, 0, end).await?;
     for other in [leader, away] {
         let same = segments::compare(cluster.broker(other), cluster.broker(third), topic, 0, end)?;
-        ensure!(same >= 40 << 20, "only {same} bytes are on both");
+        ensure!(same >= 40 << 20, "only {same} bytes match");
     }
     Ok(())
 }
 
-/// Changes a byte in the middle of a closed segment of a broker.
+/// Corrupts a byte in the middle of one of a broker's closed segments.
 fn damage_segment(cluster: &Cluster, broker: BrokerId, topic: &str) -> Result<()> {
     let dir = segments::partition_dir(cluster.broker(broker), topic, 0);
     let files = segments::files(&dir)?;
@@ -361,9 +367,9 @@ fn damage_segment(cluster: &Cluster, broker: BrokerId, topic: &str) -> Result<()
     flip(closed, fs::metadata(closed)?.len() / 2)
 }
 
-/// Waits until a broker says so often that it has mended the partition.
+/// Waits until a broker has logged `times` repairs of the partition.
 async fn mended(cluster: &Cluster, broker: BrokerId, topic: &str, times: usize) -> Result<()> {
-    let what = format!("broker {broker} mends its segment of {topic}");
+    let what = format!("broker {broker} repairs its segment of {topic}");
     wait::until(&what, RECOVERY_LIMIT, async || {
         let said = fs::read_to_string(&cluster.broker(broker).log_path)?;
         let count = said.matches("damaged records at offset").count();

@@ -1,5 +1,5 @@
-//! Records of a queue that do not work: they wait longer each time, and are put aside in the end,
-//! whoever leads the partition by then. And those that a queue is not to have yet, or never.
+//! Queue records that keep failing are retried with growing backoff and finally dead-lettered, also
+//! after a leader change. Also covers delayed records and redriven records meant for one group.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -24,14 +24,14 @@ use super::tool_requests::{SET, TOPIC_RESOURCE, alter};
 
 const GROUP_RESOURCE: i8 = 32;
 
-/// Larger than what brokers tell each other beside heartbeats.
+/// Larger than the messages that brokers send on the same connection as heartbeats.
 const LARGE: usize = 500_000;
 
 fn now_ms() -> Result<i64> {
     Ok(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis() as i64)
 }
 
-/// A topic of one partition, whose first replica is to lead it.
+/// Creates a topic with one partition, whose first replica is the preferred leader.
 async fn create(
     cluster: &Cluster,
     name: &str,
@@ -57,7 +57,7 @@ async fn create(
         .with_timeout_ms(10_000);
     let mut wire = Wire::connect(cluster.broker(1).kafka).await?;
     let answer = wire.call(&request, 5).await?;
-    let told = answer.topics.first().context("an answer for the topic")?;
+    let told = answer.topics.first().context("a result for the topic")?;
     ensure!(told.error_code == 0, "{told:?}");
     Ok(())
 }
@@ -82,7 +82,7 @@ async fn write(cluster: &Cluster, topic: &str, batch: &Bytes) -> Result<()> {
     .await
 }
 
-/// What a member gets at the partition's leader, once there is something, whoever leads by then.
+/// Fetches as a new member from the partition's current leader until records are acquired.
 async fn take(cluster: &Cluster, group: &str, topic: &str) -> Result<(Member, Vec<Range>)> {
     wait::until("records of the queue", RECOVERY_LIMIT, async || {
         let leader = topics::leader_of(cluster, topic, 0).await?;
@@ -104,7 +104,7 @@ async fn say(member: &mut Member, all: &[(i64, i8)]) -> Result<()> {
 /// A dead letter: its headers, and the sizes of the copied key and value.
 type Letter = (HashMap<String, String>, Option<usize>, Option<usize>);
 
-/// By group and offset of the original. A letter may be there twice.
+/// Reads the dead letters, keyed by the group and offset of the original. Duplicates are possible.
 async fn letters(cluster: &Cluster, topic: &str) -> Result<BTreeMap<(String, String), Letter>> {
     let leader = topics::leader_of(cluster, topic, 0).await?;
     let mut wire = Wire::connect(cluster.broker(leader).kafka).await?;
@@ -134,7 +134,7 @@ async fn what_never_works_is_put_aside_also_by_the_next_leader() -> Result<()> {
     let pause = Duration::from_millis(1500);
     let mut cluster = Cluster::start().await?;
     create(&cluster, "jobs", &[1, 2, 3], &[]).await?;
-    // Led elsewhere, and closed.
+    // The dead-letter topic has another leader and does not accept dead letters yet.
     create(&cluster, "dlq.jobs", &[2, 3, 1], &[]).await?;
     let mut wire = Wire::connect(cluster.broker(2).kafka).await?;
     let settings = [
@@ -160,12 +160,16 @@ async fn what_never_works_is_put_aside_also_by_the_next_leader() -> Result<()> {
     let first = [(0, ACCEPT), (1, REJECT), (2, RELEASE)];
     let released = Instant::now();
     say(&mut member, &first).await?;
-    wait::until("a word on the closed topic", RECOVERY_LIMIT, async || {
-        let closed = "topic dlq.jobs does not take dead letters";
-        let mut brokers = cluster.brokers.iter();
-        let is_said = brokers.any(|broker| broker.log_tail().contains(closed));
-        Ok(is_said.then_some(()))
-    })
+    wait::until(
+        "a log message about the disabled dead-letter topic",
+        RECOVERY_LIMIT,
+        async || {
+            let closed = "topic dlq.jobs does not take dead letters";
+            let mut brokers = cluster.brokers.iter();
+            let is_said = brokers.any(|broker| broker.log_tail().contains(closed));
+            Ok(is_said.then_some(()))
+        },
+    )
     .await?;
     ensure!(letters(&cluster, "dlq.jobs").await?.is_empty());
 
@@ -174,10 +178,10 @@ async fn what_never_works_is_put_aside_also_by_the_next_leader() -> Result<()> {
     let (mut member, taken) = take(&cluster, "workers", "jobs").await?;
     ensure!(taken == [(2, 2, 2)], "{taken:?}");
     let waited = released.elapsed();
-    ensure!(waited >= pause, "handed out again after {waited:?}");
+    ensure!(waited >= pause, "redelivered after {waited:?}");
     say(&mut member, &[(2, RELEASE)]).await?;
 
-    // Nobody of the other group has come to the new leader.
+    // No member of the other group has connected to the new leader.
     let alive = topics::leader_of(&cluster, "dlq.jobs", 0).await?;
     let mut wire = Wire::connect(cluster.broker(alive).kafka).await?;
     let open = [("errors.deadletterqueue.group.enable", "true")];
@@ -233,11 +237,11 @@ async fn a_delay_keeps_records_from_share_groups_only() -> Result<()> {
     write(&cluster, "later", &batch.encode()).await?;
     let read = fetch(&mut wire, "later", 0, 0).await?.records;
     let is_there = read.is_some_and(|records| !records.is_empty());
-    ensure!(is_there, "an ordinary consumer waits, too");
+    ensure!(is_there, "the delay also applies to a regular consumer");
     let (_, taken) = take(&cluster, "workers", "later").await?;
     let waited_ms = now_ms()? - written_ms;
     ensure!(taken == [(0, 0, 1)], "{taken:?}");
-    ensure!(waited_ms >= 1500, "handed out after {waited_ms} ms");
+    ensure!(waited_ms >= 1500, "delivered after {waited_ms} ms");
     Ok(())
 }
 
@@ -250,7 +254,7 @@ async fn a_copy_that_was_brought_back_is_for_one_group() -> Result<()> {
     let header = (&b"__dlq.redrive.group"[..], Some(&b"workers"[..]));
     copy.push_with_headers(None, Some(b"job"), &[header]);
     let mut copy = copy.finish().to_vec();
-    // The attribute that says so, and the checksum anew.
+    // Set the attribute bit that marks a redriven batch, and recompute the checksum.
     copy[21] |= 1;
     set_max_timestamp(&mut copy, now_ms()?);
     write(&cluster, "jobs", &copy.into()).await?;
@@ -259,7 +263,7 @@ async fn a_copy_that_was_brought_back_is_for_one_group() -> Result<()> {
         let earliest = [("share.auto.offset.reset", "earliest")];
         set(&mut wire, GROUP_RESOURCE, group, &earliest).await?;
         let (mut member, mut taken) = take(&cluster, group, "jobs").await?;
-        // The two batches may come one by one.
+        // The two batches may arrive in separate fetches.
         while taken.last().is_some_and(|range| range.1 < 1) {
             taken.extend(member.fetch_in(5_000).await?);
         }

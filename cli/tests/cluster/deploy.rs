@@ -1,4 +1,5 @@
-//! The files of `deploy/` fit the binary: no setting in them is misspelled, refused or ignored.
+//! The files in `deploy/` match the binary: none of their settings is misspelled, rejected or
+//! ignored.
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
@@ -13,7 +14,7 @@ fn deploy() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy")
 }
 
-/// The binary with just these variables.
+/// Runs the binary with only these environment variables.
 fn run(args: &[&str], environment: &BTreeMap<String, String>) -> Result<Output> {
     let mut command = Command::new(cluster::binary()?);
     command.args(args).env_clear().envs(environment);
@@ -26,7 +27,7 @@ fn succeeded(output: &Output) -> Result<String> {
     Ok(String::from_utf8(output.stdout.clone())?)
 }
 
-/// Effective settings that come from the environment, by their variables.
+/// The effective settings that come from the environment, keyed by variable.
 fn from_environment(environment: &BTreeMap<String, String>) -> Result<BTreeMap<String, String>> {
     let shown = succeeded(&run(&["config", "show", "--output", "json"], environment)?)?;
     let mut found = BTreeMap::new();
@@ -41,10 +42,11 @@ fn from_environment(environment: &BTreeMap<String, String>) -> Result<BTreeMap<S
     Ok(found)
 }
 
-/// Not settings of a broker: its log, and what compose puts into addresses.
+/// Variables that are not broker settings: the log filter, and the host that Compose substitutes
+/// into addresses.
 const NOT_SETTINGS: [&str; 2] = ["TIDELOG_LOG", "TIDELOG_HOST"];
 
-/// `NAME: "value"` and `NAME=value` of a file, for variables of brokers.
+/// Extracts the broker variables from a file's `NAME: "value"` and `NAME=value` lines.
 fn variables(text: &str) -> BTreeMap<String, String> {
     let mut found = BTreeMap::new();
     for line in text.lines() {
@@ -105,7 +107,8 @@ fn a_file_that_no_broker_would_start_with_fails_the_check() -> Result<()> {
     Ok(())
 }
 
-/// Compose gives each service its own variables beside those of all and of the image.
+/// Each Compose service has its own variables in addition to the shared ones and those of the
+/// image.
 #[test]
 fn the_containers_variables_are_settings() -> Result<()> {
     let image = variables(&std::fs::read_to_string(
@@ -130,7 +133,7 @@ fn the_containers_variables_are_settings() -> Result<()> {
     Ok(())
 }
 
-/// What the chart makes of its values are settings as well.
+/// The variables that the chart derives from its values are valid settings too.
 #[test]
 fn the_charts_variables_are_settings() -> Result<()> {
     let chart = deploy().join("helm/tidelog");
@@ -175,11 +178,11 @@ fn the_charts_variables_are_settings() -> Result<()> {
     Ok(())
 }
 
-/// Runs a tool that may not be on this machine; none when it is not.
+/// Runs an optional tool. Returns `None` if it is not installed.
 fn tool(name: &str, args: &[&str]) -> Result<Option<Output>> {
     match Command::new(name).args(args).stdin(Stdio::null()).output() {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            eprintln!("skipped: there is no {name} on this machine");
+            eprintln!("skipped: {name} is not installed");
             Ok(None)
         }
         other => Ok(Some(other?)),
@@ -232,7 +235,7 @@ fn helm_finds_nothing_wrong_with_the_chart() -> Result<()> {
     Ok(())
 }
 
-/// What containers ask for their health.
+/// Tests the command that container health checks run.
 #[tokio::test(flavor = "multi_thread")]
 async fn health_is_that_of_the_endpoint() -> Result<()> {
     let mut cluster = Cluster::start().await?;
@@ -247,9 +250,9 @@ async fn health_is_that_of_the_endpoint() -> Result<()> {
         cluster.broker_mut(id).kill()?;
     }
     ensure!(!run(&alive, &none)?.status.success());
-    // Alone it answers, but is not ready.
+    // Without its peers, the broker is alive but not ready.
     cluster.start_one(1)?;
-    wait::until("an answer", RECOVERY_LIMIT, async || {
+    wait::until("the broker is alive", RECOVERY_LIMIT, async || {
         Ok(run(&alive, &none)?.status.success().then_some(()))
     })
     .await?;

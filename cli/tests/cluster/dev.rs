@@ -1,4 +1,4 @@
-//! `tidelog dev` as a user runs it, and what `tidelog start` refuses.
+//! Tests `tidelog dev` as a user runs it, and the configurations that `tidelog start` rejects.
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -16,7 +16,7 @@ use tidelog_tests::{load, read, topics, wait};
 
 use super::RECOVERY_LIMIT;
 
-/// A folder for a dev cluster, and the arguments that lead to it.
+/// The directory and base port of a dev cluster.
 struct Place {
     dir: TempDir,
     port: u16,
@@ -55,7 +55,7 @@ impl Place {
     fn pid(&self, broker: u32) -> Result<Pid> {
         let path = self.data().join(format!("{broker}/broker.pid"));
         let pid = fs::read_to_string(path)?.trim().parse()?;
-        Ok(Pid::from_raw(pid).expect("no process has the number 0"))
+        Ok(Pid::from_raw(pid).expect("a PID is never 0"))
     }
 }
 
@@ -106,7 +106,11 @@ async fn dev_serves_stops_cleanly_and_starts_again_with_its_data() -> Result<()>
     for n in 0..3 {
         let records = read::read_replica(kafka(place.port, n), topic, 0, 100).await?;
         let expected: Vec<(i64, u64)> = (0..100_i64).map(|n| (n, n.unsigned_abs())).collect();
-        ensure!(records == expected, "broker {} has other records", n + 1);
+        ensure!(
+            records == expected,
+            "broker {} has different records",
+            n + 1
+        );
     }
     dev.stop().await?;
     Ok(())
@@ -125,7 +129,10 @@ async fn a_taken_port_is_told_and_nothing_is_made() -> Result<()> {
             !status.success() && printed.contains(&format!("port {taken} ")),
             "{printed}"
         );
-        ensure!(!place.data().exists(), "a folder was made all the same");
+        ensure!(
+            !place.data().exists(),
+            "the data directory was created anyway"
+        );
     }
     Ok(())
 }
@@ -145,10 +152,10 @@ async fn a_second_dev_or_another_count_leaves_the_first_alone() -> Result<()> {
     );
     ensure!(
         files_in(&place.data()) == before,
-        "the second one made files"
+        "the second process created files"
     );
 
-    // A broker that dies is told of, and the others go on.
+    // A broker's exit is reported, and the other brokers keep running.
     kill_process(place.pid(2)?, Signal::KILL)?;
     first.prints("broker 2 ended", RECOVERY_LIMIT).await?;
     ensure!(
@@ -169,7 +176,7 @@ async fn a_second_dev_or_another_count_leaves_the_first_alone() -> Result<()> {
         "{printed}"
     );
 
-    // They would look for each other where they were.
+    // With another base port, the brokers would look for each other at their old addresses.
     let mut moved = place.start_at(free_base_port()?, &[])?;
     let status = moved.end(RECOVERY_LIMIT).await?;
     let printed = moved.printed();
@@ -180,15 +187,15 @@ async fn a_second_dev_or_another_count_leaves_the_first_alone() -> Result<()> {
     Ok(())
 }
 
-/// A temporary broker, started by a shell as a test's own process would do it.
+/// A temporary broker, started by a shell that stands in for a test process.
 struct Temporary {
     shell: Child,
-    /// The line that it prints.
+    /// The JSON line that the command prints.
     told: Value,
 }
 
 impl Temporary {
-    /// Its folder is made in `place`.
+    /// Starts the broker with its temporary directory inside `env`.
     fn start(place: &Path) -> Result<Self> {
         let shell = Command::new("sh")
             .args(["-c", "\"$0\" dev --brokers 1 --temporary & wait"])
@@ -201,7 +208,11 @@ impl Temporary {
             shell,
             told: Value::Null,
         };
-        let out = started.shell.stdout.take().context("its output")?;
+        let out = started
+            .shell
+            .stdout
+            .take()
+            .context("the shell's standard output")?;
         let mut line = String::new();
         BufReader::new(out).read_line(&mut line)?;
         started.told = serde_json::from_str(&line).with_context(|| format!("{line:?}"))?;
@@ -251,10 +262,10 @@ async fn a_temporary_broker_leaves_nothing_however_it_ends() -> Result<()> {
     Ok(())
 }
 
-/// The message of a run that has to fail.
+/// Returns the error output of a command that must fail.
 fn refusal(output: &Output) -> Result<String> {
     let told = String::from_utf8_lossy(&output.stderr).into_owned();
-    ensure!(!output.status.success(), "it started");
+    ensure!(!output.status.success(), "the command succeeded");
     Ok(told)
 }
 
@@ -273,7 +284,7 @@ async fn wrong_settings_stop_the_start_and_name_the_right_ones() -> Result<()> {
         ensure!(told.contains(wanted), "{setting}: {told}");
         ensure!(
             !dir.path().join("data").exists(),
-            "{setting}: data was made"
+            "{setting}: the data directory was created"
         );
     }
     let config = dir.path().join("broker.toml");

@@ -1,5 +1,5 @@
-//! Full disks: producers get a retriable error, consumers read on, and writing goes on as soon as
-//! there is room again, without a restart and with nothing acknowledged lost.
+//! Full disks: producers get a retriable error and consumers keep reading. Writes resume as soon as
+//! there is free space, without a restart and without losing acknowledged records.
 
 use std::sync::Mutex;
 use std::time::Instant;
@@ -23,22 +23,22 @@ const KAFKA_STORAGE_ERROR: i16 = 56;
 struct Small {
     cluster: Cluster,
     disks: Vec<SmallDisk>,
-    /// What single writes beside the load were told.
+    /// The results of the single probe writes that run beside the load.
     probes: Mutex<History>,
 }
 
-/// The process of those writes in histories, and their first value.
+/// The history process ID of the probe writes, and their first value.
 const PROBE: u32 = 500;
 const PROBE_VALUES: u64 = 1_000_000_000;
-const LOCKED: &str = "no test panics while it holds this";
+const LOCKED: &str = "no test panics while holding the lock";
 
 impl Small {
-    /// `None` where this user may not mount.
+    /// Returns `None` if the current user may not mount.
     async fn start(mebibytes: u32) -> Result<Option<Self>> {
         let mut disks = Vec::new();
         for _ in 0..3 {
             let Some(disk) = SmallDisk::mount(mebibytes)? else {
-                eprintln!("SKIPPED: this test mounts small disks, which this user may not");
+                eprintln!("SKIPPED: this test needs permission to mount small disks");
                 return Ok(None);
             };
             disks.push(disk);
@@ -46,7 +46,7 @@ impl Small {
         let setting = |name: &str, value: &str| (name.to_owned(), value.to_owned());
         let cluster = Cluster::start_with(ClusterOptions {
             data_dirs: (1..).zip(disks.iter().map(SmallDisk::data_dir)).collect(),
-            // Small files, so that a full disk is felt soon.
+            // Small files, so that a full disk takes effect quickly.
             settings: vec![
                 setting("journal.file.bytes", "262144"),
                 setting("log.segment.bytes", "1048576"),
@@ -66,7 +66,7 @@ impl Small {
         &self.disks[usize::try_from(broker).expect("ids begin at 1") - 1]
     }
 
-    /// What a broker answers to one record.
+    /// Produces one record to a broker and returns the error code.
     async fn produce_to(&self, broker: BrokerId, topic: &str, partition: i32) -> Result<i16> {
         let value = PROBE_VALUES + self.probes.lock().expect(LOCKED).events.len() as u64;
         let mut wire = Wire::connect(self.cluster.broker(broker).kafka).await?;
@@ -82,7 +82,7 @@ impl Small {
         Ok(told.error_code)
     }
 
-    /// Waits until a broker refuses writes to a partition it leads.
+    /// Waits until a broker rejects writes to a partition that it leads.
     async fn refuses(&self, broker: BrokerId, topic: &str, partition: i32) -> Result<()> {
         wait::until("a storage error", RECOVERY_LIMIT, async || {
             let code = self.produce_to(broker, topic, partition).await?;
@@ -91,7 +91,7 @@ impl Small {
         .await
     }
 
-    /// Judges a load and the single writes beside it.
+    /// Checks the combined history of a load and the probe writes.
     async fn judge(&self, topic: &str, partitions: i32, load: Load) -> Result<()> {
         let mut history = load.finish().await?.history;
         let probes = std::mem::take(&mut *self.probes.lock().expect(LOCKED));
@@ -113,11 +113,11 @@ async fn the_full_disk_of_a_follower_holds_nobody_up() -> Result<()> {
     let load = Load::start(&small.cluster.bootstrap(), topic, 1).await?;
     load.progress(STEP, RECOVERY_LIMIT).await?;
     small.disk(follower).fill()?;
-    // Far more than its files have room for.
+    // Far more than fits in the follower's preallocated files.
     load.progress(20 * STEP, RECOVERY_LIMIT).await?;
     ensure!(
         topics::leader_of(&small.cluster, topic, 0).await? == leader,
-        "the full disk of a follower cost the leader its place"
+        "a follower's full disk caused a leader change"
     );
     small.disk(follower).free()?;
     load.progress(STEP, RECOVERY_LIMIT).await?;
@@ -141,7 +141,7 @@ async fn the_full_disk_of_a_leader_stops_its_partitions_alone() -> Result<()> {
     load.progress(STEP, RECOVERY_LIMIT).await?;
     small.disk(leader).fill()?;
     small.refuses(leader, topic, partition).await?;
-    // Its own partition is read from it as before, another one is written as before.
+    // The full broker's partition can still be read, and another partition can still be written.
     let kafka = small.cluster.broker(leader).kafka;
     ensure!(
         !read::read_replica(kafka, topic, partition, 10)
@@ -150,7 +150,7 @@ async fn the_full_disk_of_a_leader_stops_its_partitions_alone() -> Result<()> {
     );
     for _ in 0..5 {
         let since = Instant::now();
-        wait::until("a write elsewhere", RECOVERY_LIMIT, async || {
+        wait::until("a write to another partition", RECOVERY_LIMIT, async || {
             Ok(load.first_ack_after(other, since))
         })
         .await?;
@@ -160,7 +160,7 @@ async fn the_full_disk_of_a_leader_stops_its_partitions_alone() -> Result<()> {
     small.judge(topic, PARTITIONS, load).await
 }
 
-/// Every partition named has a write acknowledged from now on.
+/// Waits until each of `partitions` acknowledges a new write.
 async fn writes_resume(load: &Load, partitions: impl IntoIterator<Item = i32>) -> Result<()> {
     let since = Instant::now();
     for partition in partitions {
@@ -172,7 +172,7 @@ async fn writes_resume(load: &Load, partitions: impl IntoIterator<Item = i32>) -
     Ok(())
 }
 
-/// All disks are full, two times; the second time the brokers are killed on their full disks.
+/// Fills all disks twice. The second time, the brokers are killed while their disks are full.
 #[tokio::test(flavor = "multi_thread")]
 async fn with_all_disks_full_reads_go_on_and_writes_resume() -> Result<()> {
     let Some(mut small) = Small::start(64).await? else {
@@ -207,8 +207,7 @@ async fn with_all_disks_full_reads_go_on_and_writes_resume() -> Result<()> {
     small.judge(topic, PARTITIONS, load).await
 }
 
-/// A replica that copies what it missed runs out of room on the way, and goes on when there is
-/// more.
+/// A replica runs out of space during a snapshot transfer and continues once space is freed.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disk_that_fills_while_a_replica_catches_up_only_delays_it() -> Result<()> {
     let Some(mut small) = Small::start(96).await? else {
@@ -225,12 +224,16 @@ async fn a_disk_that_fills_while_a_replica_catches_up_only_delays_it() -> Result
     small.disk(away).fill_but(16 << 20)?;
     small.cluster.start_one(away)?;
     let told = "disk full: the copy to";
-    wait::until("the disk filled by the copy", RECOVERY_LIMIT, async || {
-        let log = std::fs::read_to_string(&small.cluster.broker(away).log_path)?;
-        Ok(log.contains(told).then_some(()))
-    })
+    wait::until(
+        "the snapshot transfer fills the disk",
+        RECOVERY_LIMIT,
+        async || {
+            let log = std::fs::read_to_string(&small.cluster.broker(away).log_path)?;
+            Ok(log.contains(told).then_some(()))
+        },
+    )
     .await?;
-    // The others do not mind.
+    // The other replicas are unaffected.
     let load = Load::start(&small.cluster.bootstrap(), topic, 1).await?;
     load.progress(STEP, RECOVERY_LIMIT).await?;
     small.disk(away).free()?;
@@ -240,8 +243,8 @@ async fn a_disk_that_fills_while_a_replica_catches_up_only_delays_it() -> Result
     Ok(())
 }
 
-/// Brokers are told to stop, each on its full disk; they do, and what was acknowledged is there
-/// when they are back with room.
+/// Brokers shut down gracefully on full disks, and still have every acknowledged record after a
+/// restart with free space.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_stops_on_a_full_disk() -> Result<()> {
     let Some(mut small) = Small::start(64).await? else {
@@ -251,7 +254,7 @@ async fn a_broker_stops_on_a_full_disk() -> Result<()> {
     topics::create(&small.cluster, topic, PARTITIONS, 3).await?;
     let load = Load::start(&small.cluster.bootstrap(), topic, PARTITIONS).await?;
     load.progress(STEP, RECOVERY_LIMIT).await?;
-    // The other brokers go on and send this one what has no room.
+    // The other brokers keep replicating data that this one has no space for.
     let follower = 1;
     small.disk(follower).fill()?;
     load.progress(20 * STEP, RECOVERY_LIMIT).await?;
@@ -259,12 +262,12 @@ async fn a_broker_stops_on_a_full_disk() -> Result<()> {
     small.disk(follower).free()?;
     small.cluster.start_all().await?;
     load.progress(STEP, RECOVERY_LIMIT).await?;
-    // Nobody has room.
+    // Now all disks are full.
     for disk in &small.disks {
         disk.fill()?;
     }
-    // Leadership may still be on its way back to the one that was away: where it is, nobody takes
-    // writes.
+    // Leadership may still be moving back to the restarted broker, so look up the leaders on each
+    // attempt.
     wait::until("a storage error", RECOVERY_LIMIT, async || {
         for (partition, leader) in topics::leaders(&small.cluster, 1, topic).await? {
             if small.produce_to(leader, topic, partition).await? == KAFKA_STORAGE_ERROR {
@@ -285,7 +288,7 @@ async fn a_broker_stops_on_a_full_disk() -> Result<()> {
     small.judge(topic, PARTITIONS, load).await
 }
 
-/// Who deletes a topic to make room must not need room for it.
+/// Deleting a topic to free space must not itself need free space.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deleted_topic_makes_room_on_a_full_disk() -> Result<()> {
     let Some(small) = Small::start(64).await? else {
@@ -311,11 +314,11 @@ async fn a_deleted_topic_makes_room_on_a_full_disk() -> Result<()> {
 }
 
 /// The remedies for a full disk need a running broker, so it must start with less free space than
-/// a journal file takes, and with none at all.
+/// one journal file needs, and with none at all.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_restarts_on_a_full_disk() -> Result<()> {
     let Some(disk) = SmallDisk::mount(96)? else {
-        eprintln!("SKIPPED: this test mounts a small disk, which this user may not");
+        eprintln!("SKIPPED: this test needs permission to mount a small disk");
         return Ok(());
     };
     let setting = |name: &str, value: &str| (name.to_owned(), value.to_owned());

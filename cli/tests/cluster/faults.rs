@@ -1,5 +1,5 @@
-//! Brokers die and stop while an idempotent producer writes: every acknowledged record is there
-//! once, in order, at the acknowledged offset, on every broker.
+//! Brokers are killed and paused while an idempotent producer writes. Every broker must have each
+//! acknowledged record exactly once, in order, at the acknowledged offset.
 
 use std::time::{Duration, Instant};
 
@@ -16,7 +16,8 @@ use super::{RECOVERY_LIMIT, judge};
 
 const PARTITIONS: i32 = 3;
 
-/// Acknowledged before and after each fault: enough that batches are in flight when it strikes.
+/// Records to acknowledge before and after each fault: enough that batches are in flight when it
+/// occurs.
 const STEP: u64 = 500;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -85,10 +86,10 @@ async fn a_paused_leader_that_wakes_up_loses_and_doubles_nothing() -> Result<()>
     load.progress(STEP, RECOVERY_LIMIT).await?;
     let leader = topics::leader_of(&cluster, topic, 0).await?;
     cluster.broker(leader).pause()?;
-    // The others have taken its partitions over when they name another leader and writes go on.
+    // The failover is complete when the other brokers report new leaders and writes continue.
     let witness = leader % 3 + 1;
     wait::until(
-        "another leader than the paused one",
+        "a leader other than the paused broker",
         RECOVERY_LIMIT,
         async || {
             let now = topics::leaders(&cluster, witness, topic).await?;
@@ -104,9 +105,9 @@ async fn a_paused_leader_that_wakes_up_loses_and_doubles_nothing() -> Result<()>
     Ok(())
 }
 
-/// Where a partition ends only its leader knows, and one that hears of nobody may have been
-/// replaced. Found by the simulation of brokers, seed 4172: a leader that was cut off told an end
-/// below what another had acknowledged.
+/// Only the leader knows a partition's end offset, and a leader that has lost contact with its
+/// followers may have been replaced. Regression test for broker simulation seed 4172, where an
+/// isolated leader reported an end offset below what its successor had acknowledged.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_without_followers_does_not_tell_where_the_log_ends() -> Result<()> {
     let cluster = Cluster::start().await?;
@@ -119,12 +120,13 @@ async fn a_leader_without_followers_does_not_tell_where_the_log_ends() -> Result
         let asked = ListOffsetsTopic::default()
             .with_name(topic_name(topic))
             .with_partitions(vec![partition]);
-        // One after the other, their waits of 400 ms would exceed the time limit of the call.
+        // If handled sequentially, the 400 ms waits of these entries would exceed the call's
+        // timeout.
         let request = ListOffsetsRequest::default().with_topics(vec![asked; 200]);
         let mut response = wire.call(&request, 7).await?;
         anyhow::Ok(response.topics.remove(0).partitions.remove(0))
     };
-    wait::until("an end", RECOVERY_LIMIT, async || {
+    wait::until("the end offset", RECOVERY_LIMIT, async || {
         let latest = ask(-1).await?;
         Ok((latest.error_code == 0 && latest.offset == 0).then_some(()))
     })
@@ -133,7 +135,7 @@ async fn a_leader_without_followers_does_not_tell_where_the_log_ends() -> Result
     for id in others.clone() {
         cluster.broker(id).pause()?;
     }
-    // What they answered last may be counted on for a moment.
+    // The lease from the followers' last responses remains valid for a moment.
     tokio::time::sleep(Duration::from_secs(1)).await;
     for end in [-1, -3, 1] {
         let told = ask(end).await?;
@@ -150,9 +152,11 @@ async fn a_leader_without_followers_does_not_tell_where_the_log_ends() -> Result
     for id in others {
         cluster.broker(id).resume()?;
     }
-    wait::until("an end again", RECOVERY_LIMIT, async || {
-        Ok((ask(-1).await?.error_code == 0).then_some(()))
-    })
+    wait::until(
+        "the end offset after the followers resume",
+        RECOVERY_LIMIT,
+        async || Ok((ask(-1).await?.error_code == 0).then_some(())),
+    )
     .await
 }
 
@@ -171,9 +175,9 @@ async fn writes_resume_after_each_death_of_a_leader() -> Result<()> {
         let leader = topics::leader_of(&cluster, topic, partition).await?;
         let killed_at = Instant::now();
         cluster.broker_mut(leader).kill()?;
-        // Acknowledgements on their way when the leader died arrive at once; the one that counts
-        // comes from its successor.
-        wait::until("a leader that lives", RECOVERY_LIMIT, async || {
+        // Acknowledgements in flight when the leader died arrive immediately. Measure the first one
+        // from its successor.
+        wait::until("a new leader", RECOVERY_LIMIT, async || {
             let witness = leader % 3 + 1;
             let now = topics::leaders(&cluster, witness, topic).await?;
             Ok(now

@@ -1,4 +1,4 @@
-//! Feature levels: one for the whole cluster, kept through restarts, and obeyed.
+//! Feature levels are cluster-wide, persist across restarts and are enforced.
 
 use std::collections::BTreeSet;
 
@@ -21,14 +21,14 @@ use super::damage::{ended, printed_bytes};
 
 pub(super) const GROUP: &str = "group.version";
 pub(super) const METADATA: &str = "metadata.version";
-/// Of the build that is tested.
+/// The highest `metadata.version` of the build under test.
 pub(super) const NEWEST: u32 = 6;
 
 fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
-/// Level of a feature in use and the epoch, as one broker tells every client that connects.
+/// A feature's finalized level and the features epoch, from one broker's ApiVersions response.
 pub(super) async fn level(cluster: &Cluster, asked: BrokerId, name: &str) -> Result<(i16, i64)> {
     let request = ApiVersionsRequest::default()
         .with_client_software_name(text("test"))
@@ -43,7 +43,7 @@ pub(super) async fn level(cluster: &Cluster, asked: BrokerId, name: &str) -> Res
     Ok((level, response.finalized_features_epoch))
 }
 
-/// Error code of an update, in a version with results of each feature.
+/// Updates a feature and returns the error code. Uses an API version with per-feature results.
 pub(super) async fn update(
     cluster: &Cluster,
     name: &str,
@@ -63,7 +63,7 @@ pub(super) async fn update(
     Ok(wire.call(&request, 1).await?.error_code)
 }
 
-/// Error code of a first heartbeat of a consumer group.
+/// Sends a consumer group's first heartbeat and returns the error code.
 async fn join(cluster: &Cluster, asked: BrokerId) -> Result<i16> {
     let request = ConsumerGroupHeartbeatRequest::default()
         .with_group_id(GroupId(text("members")))
@@ -95,7 +95,7 @@ async fn a_level_holds_for_every_broker_and_through_restarts() -> Result<()> {
     ensure!(level(&cluster, 2, GROUP).await? == (1, 0));
     ensure!(update(&cluster, GROUP, 0, 2, false).await? == 0);
     for id in 1..=3 {
-        wait::until("the level everywhere", RECOVERY_LIMIT, async || {
+        wait::until("the level on every broker", RECOVERY_LIMIT, async || {
             Ok((level(&cluster, id, GROUP).await? == (0, 1)).then_some(()))
         })
         .await?;
@@ -128,7 +128,7 @@ async fn a_level_holds_for_every_broker_and_through_restarts() -> Result<()> {
     let line = listed.lines().find(|line| line.starts_with(GROUP));
     let words: Vec<&str> = line.context("the feature")?.split_whitespace().collect();
     ensure!(words == [GROUP, "1", "0-1"], "{listed}");
-    // Looking for it makes the topic that the coordinators live in.
+    // The coordinator lookup creates the offsets topic.
     let coordinator = group::coordinator(&cluster, "members").await?.id;
     wait::until("a member", RECOVERY_LIMIT, async || {
         Ok((join(&cluster, coordinator).await? == 0).then_some(()))
@@ -183,21 +183,21 @@ async fn a_folder_of_a_newer_build_is_left_alone() -> Result<()> {
     Ok(())
 }
 
-/// A field of a protobuf message, with a length below 128.
+/// Encodes a length-delimited protobuf field of fewer than 128 bytes.
 pub(super) fn field(number: u8, bytes: &[u8]) -> Vec<u8> {
     let length = u8::try_from(bytes.len()).expect("a short field");
     [&[number << 3 | 2, length], bytes].concat()
 }
 
-/// A frame of the connection between brokers with one message.
+/// Encodes an inter-broker frame with one message.
 fn frame(message: &[u8]) -> Vec<u8> {
     let envelope = field(1, message);
     let length = u32::try_from(envelope.len()).expect("a short frame");
     [&length.to_le_bytes()[..], &[0; 4], &envelope].concat()
 }
 
-/// A metadata command of a version that comes later, as a broker of a later build sends it to the
-/// one that leads.
+/// Encodes a metadata command of a future version, as a newer build would send it to the
+/// controller.
 fn later_command() -> Vec<u8> {
     const VERSION: u8 = 99;
     let varint = |number: u8, value: u8| vec![number << 3, value];
@@ -218,11 +218,11 @@ fn later_command() -> Vec<u8> {
     .concat()
 }
 
-/// Whoever skipped it would have other metadata than those who know it.
+/// A broker that skipped the command would diverge from the brokers that understand it.
 #[tokio::test(flavor = "multi_thread")]
 async fn brokers_stop_at_a_command_that_they_do_not_know() -> Result<()> {
     let mut cluster = Cluster::start().await?;
-    // Those that do not lead the metadata ignore it.
+    // Brokers other than the controller ignore the command.
     let mut connections = Vec::new();
     for broker in &cluster.brokers {
         let mut stream = TcpStream::connect(broker.peer).await?;
@@ -233,7 +233,8 @@ async fn brokers_stop_at_a_command_that_they_do_not_know() -> Result<()> {
         "the cluster's metadata.version is 99, and this build knows 1 to {NEWEST}: start this broker with the \
          build of the other brokers"
     );
-    // Started again, they stop again. The third learns what is committed only with another one.
+    // After a restart they exit again. The third broker learns the commit index only while another
+    // one is running.
     for _ in 0..2 {
         let mut stopped = BTreeSet::new();
         wait::until("two brokers to stop", RECOVERY_LIMIT, async || {

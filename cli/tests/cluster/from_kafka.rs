@@ -1,4 +1,4 @@
-//! A broker that is started with Apache Kafka's own file.
+//! Starts a broker with an Apache Kafka `server.properties` file.
 
 use std::fs;
 use std::path::Path;
@@ -11,7 +11,7 @@ use tidelog_tests::dev;
 
 use super::RECOVERY_LIMIT;
 
-/// What a command prints to standard output and error, and whether it succeeds.
+/// Runs a command and returns whether it succeeded, its standard output and its standard error.
 fn run(args: &[&str]) -> Result<(bool, String, String)> {
     let output = dev::run(args)?;
     let (out, err) = (output.stdout, output.stderr);
@@ -19,7 +19,7 @@ fn run(args: &[&str]) -> Result<(bool, String, String)> {
     Ok((output.status.success(), out, err))
 }
 
-/// A combined node as Kafka 4 has it, with free ports.
+/// The configuration of a combined Kafka 4 broker and controller, with free ports.
 fn server_properties(broker: &Broker) -> String {
     let (clients, controllers) = (broker.kafka.port(), broker.peer.port());
     format!(
@@ -59,7 +59,7 @@ async fn a_file_of_kafkas_starts_a_broker_that_serves() -> Result<()> {
         ensure!(became.contains(line), "no {line}: {became}");
     }
 
-    // Kafka's data are neither read nor touched.
+    // Kafka's data is neither read nor modified.
     fs::create_dir(&broker.data_dir)?;
     let kafkas = broker.data_dir.join("meta.properties");
     fs::write(&kafkas, "version=1\nnode.id=1\n")?;
@@ -81,7 +81,7 @@ async fn a_file_of_kafkas_starts_a_broker_that_serves() -> Result<()> {
     }
     ensure!(
         fs::read_dir(&broker.data_dir)?.count() == 1,
-        "something was written"
+        "a file was written to Kafka's data directory"
     );
     fs::remove_file(kafkas)?;
 
