@@ -1,74 +1,74 @@
-//! What brokers know of themselves and remember of the last hour, as pages get it.
+//! Broker status and the metrics of the last hour, as the console receives them.
 
 use std::collections::BTreeMap;
 use tidelog_client::TopicPartition;
 
-/// What a broker remembers.
+/// A metric that a broker keeps a history of.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Figure {
-    /// Records written to partitions that it leads, a second.
+    /// Records per second written to the partitions that the broker leads.
     RecordsWritten,
-    /// Their bytes, a second.
+    /// Bytes per second written to those partitions.
     BytesWritten,
-    /// Records that it has sent to consumers, a second.
+    /// Records per second sent to consumers.
     RecordsRead,
-    /// Their bytes, a second.
+    /// Bytes per second sent to consumers.
     BytesRead,
-    /// Requests that it has answered, a second.
+    /// Requests served per second.
     Requests,
-    /// Milliseconds from a produce request to its answer: half of them took less.
+    /// Median produce latency in milliseconds.
     ProduceP50,
-    /// 99 % of them took less.
+    /// 99th percentile of produce latency in milliseconds.
     ProduceP99,
-    /// Milliseconds it took to find records for consumers, without the wait for new ones.
+    /// Median fetch latency in milliseconds, excluding the wait for new records.
     FetchP50,
     FetchP99,
-    /// Bytes of its replicas.
+    /// Total size of the broker's replicas in bytes.
     Stored,
-    /// Partitions that it leads.
+    /// Number of partitions that the broker leads.
     Led,
-    /// Records that groups have not read yet whose offsets it keeps.
+    /// Total lag, in records, of the groups that the broker coordinates.
     Lag,
 }
 
-/// The cluster from the memory of its brokers.
+/// The state of the cluster, from the brokers' memory.
 #[derive(Debug, Clone, Default)]
 pub struct Cluster {
     pub id: String,
-    /// Who decides about topics and settings.
+    /// The metadata leader.
     pub controller: Option<i32>,
-    /// Without those that the cluster has made for itself.
+    /// The number of topics, excluding internal ones.
     pub topics: usize,
-    /// Of those topics.
+    /// The number of partitions of those topics.
     pub partitions: usize,
-    /// How many partitions have no leader, and the first of them.
+    /// The number of leaderless partitions, and the first few.
     pub leaderless: (usize, Vec<TopicPartition>),
-    /// Partitions on their way to other brokers.
+    /// The number of partitions being reassigned.
     pub moving: usize,
-    /// All that belong to it, by id.
+    /// All registered brokers, by id.
     pub brokers: Vec<Broker>,
 }
 
-/// One broker as the others know it.
+/// One broker, as the cluster sees it.
 #[derive(Debug, Clone, Default)]
 pub struct Broker {
     pub id: i32,
-    /// Where clients reach it.
+    /// The address advertised to clients.
     pub address: String,
     pub rack: Option<String>,
-    /// Why the others cannot speak to it.
+    /// Why other brokers cannot reach it.
     pub trouble: Option<String>,
-    /// It is to lead nothing for now.
+    /// Whether it is in maintenance, and so must not lead partitions.
     pub in_maintenance: bool,
-    /// It is to hold nothing any more.
+    /// Whether it is being drained.
     pub is_leaving: bool,
     pub leads: usize,
     pub replicas: usize,
-    /// `None` where it does not answer, or is too old to know the question.
+    /// `None` if the broker did not respond or its version does not support the request.
     pub told: Option<Told>,
 }
 
-/// What a broker says of itself.
+/// A broker's report on its own state.
 #[derive(Debug, Clone, Default)]
 pub struct Told {
     pub version: String,
@@ -76,18 +76,18 @@ pub struct Told {
     pub stored_bytes: i64,
     pub disk_total_bytes: i64,
     pub disk_free_bytes: i64,
-    /// Why it does not serve clients.
+    /// Why the broker is not serving clients.
     pub reasons: Vec<String>,
-    /// What else is wrong.
+    /// Other problems.
     pub notes: Vec<String>,
-    /// Partitions that it leads and that lack a replica in sync: how many, and the first of them.
+    /// The number of under-replicated partitions that the broker leads, and the first few.
     pub behind: (usize, Vec<TopicPartition>),
-    /// Partitions that only it can lead, as no other copy is in sync.
+    /// The number of partitions for which this broker has the only in-sync replica.
     pub alone: usize,
     pub series: BTreeMap<Figure, Series>,
-    /// Topics that most is written to in partitions that it leads, the busiest first.
+    /// The topics with the most writes to this broker's leader partitions, busiest first.
     pub busiest: Vec<Busy>,
-    /// Groups whose offsets it keeps, the one with most to read first.
+    /// The groups that this broker coordinates, highest lag first.
     pub latest: Vec<Late>,
     pub stuck: Vec<Stuck>,
 }
@@ -105,22 +105,22 @@ pub struct Late {
     pub lag_records: i64,
 }
 
-/// Dead letters of a queue that cannot be written.
+/// A queue's dead letters that cannot be written.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stuck {
     pub group: String,
     pub partition: TopicPartition,
-    /// Records that wait for it, at least.
+    /// A lower bound on the number of blocked records.
     pub records: i64,
     pub trouble: String,
 }
 
-/// What is written to a topic.
+/// The write rate of a topic.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct TopicTraffic {
-    /// A second.
+    /// Per second.
     pub records: Series,
-    /// A second.
+    /// Per second.
     pub bytes: Series,
 }
 
@@ -132,13 +132,14 @@ pub struct Replica {
     pub bytes: i64,
 }
 
-/// One figure over time.
+/// One metric over time.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Series {
-    /// Of the last value, in milliseconds since 1970. Those before it are `step_ms` apart.
+    /// The time of the last value, in milliseconds since the Unix epoch. Values are `step_ms`
+    /// apart.
     pub end_ms: i64,
     pub step_ms: i64,
-    /// `None` where nobody was there to look.
+    /// `None` where no sample was taken.
     pub values: Vec<Option<f64>>,
 }
 
@@ -148,27 +149,27 @@ impl Series {
         self.values.last().copied().flatten()
     }
 
-    /// When its first value was taken.
+    /// The time of the first value.
     #[must_use]
     pub fn begin_ms(&self) -> i64 {
         self.end_ms - self.step_ms * (self.values.len() as i64 - 1).max(0)
     }
 
-    /// All of them together. It ends where the last one ends that is still going on: brokers do not
-    /// look in the same moment, and what only some have told would seem to fall.
+    /// The sum of all series. It ends at the earliest end among the live series, because brokers
+    /// sample at different moments and a partial sum would look like a drop.
     #[must_use]
     pub fn sum(all: &[&Series]) -> Series {
         Series::join(all, |a, b| a + b)
     }
 
-    /// The largest of them at each time.
+    /// The maximum of all series at each time.
     #[must_use]
     pub fn max(all: &[&Series]) -> Series {
         Series::join(all, f64::max)
     }
 
     fn join(all: &[&Series], with: impl Fn(f64, f64) -> f64) -> Series {
-        /// A series that is so much older has ended.
+        /// A series that is more than this many steps behind is no longer live.
         const STEPS_BEHIND_MAX: i64 = 3;
         let all = all.iter().filter(|series| !series.values.is_empty());
         let all: Vec<_> = all.copied().collect();
@@ -183,7 +184,7 @@ impl Series {
         let length = all.iter().map(|series| series.values.len()).max();
         let mut values = vec![None; length.unwrap_or(0)];
         for series in all {
-            // Of the joined series' last value in this one.
+            // The index shift between the joined series' last value and this series' last value.
             let shift = (end_ms - series.end_ms) / step_ms;
             for (before_end, value) in values.iter_mut().rev().enumerate() {
                 let place = series.values.len() as i64 - 1 + shift - before_end as i64;
@@ -228,7 +229,7 @@ mod tests {
             Series::max(&[&one, &late]),
             series(90, &[10.0, 20.0, 30.0, 40.0])
         );
-        // One that ended long ago holds up nobody.
+        // A series that ended long ago does not shorten the sum.
         let ended = series(60, &[5.0]);
         assert_eq!(
             Series::sum(&[&one, &ended]),

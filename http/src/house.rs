@@ -1,4 +1,4 @@
-//! What pages need of the broker that shows them.
+//! The interface that the console needs from the broker that serves it.
 
 use crate::figures::{Cluster, Replica, Series, TopicTraffic};
 use futures_util::FutureExt as _;
@@ -7,7 +7,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use tidelog_client::{ByteStream, Operation, ResourceKind, TopicPartition};
 
-/// Who asks, as far as the connection tells. Each request has one among its extensions.
+/// The peer of a connection. Every request has one in its extensions.
 #[derive(Debug, Clone, Copy)]
 pub struct Caller {
     pub address: SocketAddr,
@@ -15,40 +15,40 @@ pub struct Caller {
 }
 
 impl Caller {
-    /// Whether nobody on the way reads what is sent.
+    /// Whether the connection is confidential: TLS or loopback.
     #[must_use]
     pub fn is_private(&self) -> bool {
         self.has_tls || self.address.ip().to_canonical().is_loopback()
     }
 }
 
-/// In whose name the cluster is asked.
+/// The user on whose behalf requests are sent to the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Person {
-    /// Without `User:`.
+    /// The principal's name without `User:`.
     pub name: String,
     pub address: SocketAddr,
 }
 
-/// A topic in a list of many.
+/// A topic in a topic list.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listed {
     pub name: String,
     pub partitions: usize,
     pub replicas: usize,
-    /// Made by the cluster for itself.
+    /// Whether it is an internal topic.
     pub is_internal: bool,
 }
 
-/// The name of the one resource that is a cluster.
+/// The name of the cluster resource in ACLs.
 pub const CLUSTER: &str = "kafka-cluster";
 
-/// The broker whose port it is.
+/// The broker that serves the HTTP port.
 pub trait House: Send + Sync + 'static {
-    /// Whether people who come from that address have to say who they are.
+    /// Whether users from this address must log in.
     fn needs_login(&self, from: IpAddr) -> bool;
 
-    /// The name of those who do not.
+    /// The user name for anonymous requests.
     fn anybody(&self) -> String;
 
     /// False while the broker may not know the current users and passwords.
@@ -56,50 +56,53 @@ pub trait House: Send + Sync + 'static {
         true
     }
 
-    /// Whether it is that person's password.
+    /// Whether `password` is the user's password.
     fn log_in<'a>(&'a self, person: &'a Person, password: &'a str) -> BoxFuture<'a, bool>;
 
-    /// Another number after each change of a user's passwords; `None` where there is no such user.
+    /// A version that changes whenever the user's passwords change. `None` if the user does not
+    /// exist.
     fn credentials(&self, _name: &str) -> Option<u64> {
         Some(0)
     }
 
-    /// Whether there is anybody who could log in.
+    /// Whether any user exists who could log in.
     fn has_users(&self) -> bool {
         true
     }
 
-    /// Names by which people reach these pages, beside this machine's own.
+    /// The host names under which the console is reachable, besides this machine's own.
     fn hosts(&self) -> &[String] {
         &[]
     }
 
-    /// Whether a person may do something to what is named, of a cluster [`CLUSTER`]; without a name
-    /// to anything of that kind. From memory: a button that would be refused is not shown. What is
-    /// done is judged again.
+    /// Whether a user is authorized for an operation on a resource. The cluster's name is
+    /// [`CLUSTER`], and an empty name means any resource of that type. Answered from memory, to
+    /// hide buttons that would fail; the operation itself is authorized again.
     fn may(&self, _person: &Person, _what: Operation, _to: (ResourceKind, &str)) -> bool {
         true
     }
 
-    /// This broker, as [`connect`](Self::connect) knows it.
+    /// This broker's address for [`connect`](Self::connect).
     fn address(&self) -> String;
 
-    /// A connection of Kafka's protocol in a person's name, to any broker of the cluster.
+    /// Opens a Kafka protocol connection to any broker of the cluster on behalf of a user.
     ///
     /// # Errors
-    /// When there is no such broker.
+    /// Fails if there is no such broker.
     fn connect(&self, person: &Person, address: &str) -> io::Result<Box<dyn ByteStream>>;
 
-    /// All topics that a person may see, by name; from memory, however many there are.
+    /// All topics that a user may see, sorted by name. Answered from memory, regardless of their
+    /// number.
     fn topics(&self, person: &Person) -> Vec<Listed>;
 
-    /// What the brokers say of themselves, and of the last hour; `None` for who may not see that.
+    /// The brokers' reports and their metrics of the last hour. `None` if the user is not
+    /// authorized.
     fn cluster<'a>(&'a self, _person: &'a Person) -> BoxFuture<'a, Option<Cluster>> {
         ready(None).boxed()
     }
 
-    /// What was written to a topic in the last hour. `None` for who may not see it, and where it is
-    /// not one of the busiest, which alone are remembered.
+    /// A topic's write rate over the last hour. `None` if the user is not authorized, or the topic
+    /// is not among the busiest, which are the only ones recorded.
     fn topic_traffic<'a>(
         &'a self,
         _person: &'a Person,
@@ -108,8 +111,8 @@ pub trait House: Send + Sync + 'static {
         ready(None).boxed()
     }
 
-    /// How many records a group had not read in the last hour. `None` for who may not see it, and
-    /// where others are much later, as only those are remembered.
+    /// A group's lag over the last hour. `None` if the user is not authorized, or the group is not
+    /// among those with the highest lag, which are the only ones recorded.
     fn group_lag<'a>(
         &'a self,
         _person: &'a Person,
@@ -118,8 +121,8 @@ pub trait House: Send + Sync + 'static {
         ready(None).boxed()
     }
 
-    /// How large the replicas of a few partitions are on each broker that answers; empty for who may
-    /// not see that.
+    /// The replica sizes of a few partitions on each broker that responds. Empty if the user is not
+    /// authorized.
     fn replicas<'a>(
         &'a self,
         _person: &'a Person,

@@ -1,13 +1,13 @@
-//! Histories of what clients asked for and were told, and checkers that say what went wrong.
+//! Histories of client operations and their results, and checkers that find anomalies in them.
 //!
-//! The names are those of Jepsen's Kafka workload (`jepsen.tests.kafka`), so that a report here
-//! reads like one there:
-//! - [`history`]: operations (`send`, `poll`) as invoked and as completed: `ok`, `fail`, `info`.
-//! - [`check`]: the anomalies, one function each, and [`check::all`].
+//! The names follow Jepsen's Kafka workload (`jepsen.tests.kafka`), so that the reports are
+//! comparable:
+//! - [`history`]: operations (`send`, `poll`) with their invocation and completion (`ok`, `fail`,
+//!   `info`).
+//! - [`check`]: one function per anomaly, and [`check::all`].
 //! - [`run`]: real brokers, clients and faults (the `tidelog-jepsen` program).
 //!
-//! Values must be unique within a key (a partition): that is what lets a record be recognised
-//! again.
+//! Values must be unique within a key (a partition), so that each record can be identified.
 
 pub mod check;
 pub mod history;

@@ -1,5 +1,5 @@
-//! Who has logged in, by the secret in a cookie. Only this broker knows it, and forgets it when it
-//! stops.
+//! Console login sessions, identified by a secret in a cookie. They exist only in this broker's
+//! memory and end when it stops.
 
 use parking_lot::Mutex;
 use ring::rand::{SecureRandom as _, SystemRandom};
@@ -7,16 +7,17 @@ use std::collections::HashMap;
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
-/// Of people who do nothing.
+/// The idle timeout.
 const IDLE_MAX: Duration = Duration::from_secs(12 * 60 * 60);
-/// Of all.
+/// The maximum lifetime of a session.
 const AGE_MAX: Duration = Duration::from_secs(7 * 24 * 60 * 60);
-/// The one that was used least recently makes room.
+/// At this limit, the least recently used session is evicted.
 const SESSIONS_MAX: usize = 10_000;
 
 struct Session {
     name: String,
-    /// What the password was checked by ([`House::credentials`](crate::House::credentials)).
+    /// The version of the credentials used to log in
+    /// ([`House::credentials`](crate::House::credentials)).
     credentials: u64,
     began: Instant,
     used: Instant,
@@ -28,7 +29,7 @@ impl Session {
     }
 }
 
-/// What nobody guesses, as text; `None` where the system has no random numbers.
+/// An unguessable token, or `None` if the system's random number generator fails.
 pub fn secret() -> Option<String> {
     let mut secret = [0; 32];
     SystemRandom::new().fill(&mut secret).ok()?;
@@ -42,7 +43,8 @@ pub fn secret() -> Option<String> {
 pub struct Sessions(Mutex<HashMap<String, Session>>);
 
 impl Sessions {
-    /// The secret of a new session; `None` where the system has no random numbers.
+    /// Starts a session and returns its secret, or `None` if the system's random number generator
+    /// fails.
     pub fn begin(&self, name: &str, credentials: u64) -> Option<String> {
         let secret = secret()?;
         let now = Instant::now();
@@ -65,8 +67,8 @@ impl Sessions {
         Some(secret)
     }
 
-    /// Whose session it is. It ends with the password that it began with: `credentials` are those
-    /// that a user has.
+    /// Returns the session's user. A session ends when the password changes; `credentials` returns
+    /// a user's current credentials version.
     pub fn find(&self, secret: &str, credentials: impl Fn(&str) -> Option<u64>) -> Option<String> {
         self.find_at(secret, credentials, Instant::now())
     }
@@ -113,15 +115,15 @@ mod tests {
         let secret = begin();
         assert_eq!(find(&secret, Some(1)).as_deref(), Some("ann"));
         assert_eq!(find("other", Some(1)), None);
-        assert_eq!(find(&secret, Some(2)), None, "another password");
-        assert_eq!(find(&secret, Some(1)), None, "it is over");
-        assert_eq!(find(&begin(), None), None, "no such user any more");
+        assert_eq!(find(&secret, Some(2)), None, "the password changed");
+        assert_eq!(find(&secret, Some(1)), None, "the session has ended");
+        assert_eq!(find(&begin(), None), None, "the user was deleted");
         let secret = begin();
         sessions.end(&secret);
         assert_eq!(find(&secret, Some(1)), None);
         let (secret, now) = (begin(), Instant::now());
         let find_after = |time| sessions.find_at(&secret, |_| Some(1), now + time);
-        // Somebody who comes often stays for a week.
+        // An active user stays logged in for a week.
         let mut often = (1..15).map(|times| Duration::from_secs(11 * 60 * 60) * times);
         assert!(often.all(|time| find_after(time).is_some()));
         assert_eq!(find_after(AGE_MAX + Duration::from_secs(1)), None);
@@ -139,7 +141,9 @@ mod tests {
         for _ in 1..SESSIONS_MAX {
             sessions.begin("bob", 1);
         }
-        sessions.find(&first, |_| Some(1)).expect("it is there");
+        sessions
+            .find(&first, |_| Some(1))
+            .expect("the session exists");
         sessions.begin("bob", 1);
         assert_eq!(sessions.0.lock().len(), SESSIONS_MAX);
         sessions.find(&first, |_| Some(1)).expect("it was used");

@@ -1,5 +1,5 @@
-//! Points in time as pages show them: always with their zone. `{% call parts::time(moment) %}` in a
-//! template writes one so that browsers can show it in the reader's own zone.
+//! Timestamps for display, always with their time zone. In a template, `{% call parts::time(moment)
+//! %}` renders one so that the browser can convert it to the reader's zone.
 
 use jiff::Timestamp;
 
@@ -7,7 +7,7 @@ use jiff::Timestamp;
 pub struct Moment(Timestamp);
 
 impl Moment {
-    /// Of milliseconds since 1970; the nearest one that has a date.
+    /// From milliseconds since the Unix epoch, clamped to the supported date range.
     #[must_use]
     pub fn of_ms(ms: i64) -> Moment {
         let outside = if ms < 0 {
@@ -23,13 +23,13 @@ impl Moment {
         Moment(Timestamp::now())
     }
 
-    /// Milliseconds since 1970.
+    /// Milliseconds since the Unix epoch.
     #[must_use]
     pub fn ms(self) -> i64 {
         self.0.as_millisecond()
     }
 
-    /// `2026-01-02T03:04:05Z`, for machines.
+    /// The machine-readable form: `2026-01-02T03:04:05Z`.
     #[must_use]
     pub fn iso(&self) -> String {
         self.0.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
@@ -53,7 +53,7 @@ impl Moment {
         self.0.strftime("%Y-%m-%d %H:%M:%S%.3f UTC").to_string()
     }
 
-    /// `03:04 UTC`, where the day is clear.
+    /// `03:04 UTC`, for use where the date is obvious.
     #[must_use]
     pub fn clock(&self) -> String {
         self.0.strftime("%H:%M UTC").to_string()

@@ -1,4 +1,4 @@
-//! What goes wrong, as a page that says what and what to do.
+//! Console errors, rendered as a page that explains the problem.
 
 use super::{Frame, encoded};
 use askama::Template;
@@ -8,19 +8,19 @@ use tidelog_client::{Error, ErrorCode};
 
 pub type Result<T, E = Trouble> = std::result::Result<T, E>;
 
-/// Why there is no page.
+/// Why a page cannot be shown.
 #[derive(Debug)]
 pub enum Trouble {
-    /// To be asked again after a login: the page.
+    /// The user must log in first. Holds the URL to return to.
     NeedsLogin(String),
-    /// To be asked again by the browser itself, which keeps back who has logged in while another
-    /// site leads here: the page.
+    /// The browser must repeat the request for this URL, because it withholds the session cookie on
+    /// navigation from another site.
     Again(String),
-    /// Something that is not there, in words such as `topic orders`.
+    /// A resource that does not exist, such as `topic orders`.
     Missing(String),
-    /// What was asked for makes no sense, or may not be; in words.
+    /// The request is invalid or not allowed, with the reason.
     Refused(String),
-    /// The cluster has refused it, or does not answer.
+    /// The cluster returned an error or did not respond.
     Cluster(Error),
     Failed(String),
 }
@@ -38,7 +38,7 @@ struct Page {
     text: String,
 }
 
-/// Leads on to a page of ours.
+/// A page that reloads a console URL from the console's own origin.
 #[derive(Template)]
 #[template(path = "again.html")]
 struct Again {
@@ -49,22 +49,20 @@ impl Trouble {
     fn told(self) -> (StatusCode, &'static str, String) {
         match self {
             Trouble::Missing(what) => {
-                let text = format!("There is no {what}, or you may not see it.");
+                let text = format!("There is no {what}, or you are not authorized to see it.");
                 (StatusCode::NOT_FOUND, "Not found", text)
             }
-            Trouble::Refused(reason) => (StatusCode::FORBIDDEN, "Refused", reason),
-            Trouble::Cluster(error) if error.code().is_some_and(is_about_rights) => (
-                StatusCode::FORBIDDEN,
-                "You may not do that",
-                error.to_string(),
-            ),
+            Trouble::Refused(reason) => (StatusCode::FORBIDDEN, "Request rejected", reason),
+            Trouble::Cluster(error) if error.code().is_some_and(is_about_rights) => {
+                (StatusCode::FORBIDDEN, "Not authorized", error.to_string())
+            }
             Trouble::Cluster(error) => {
                 let text = error.to_string();
-                (StatusCode::BAD_GATEWAY, "The cluster says no", text)
+                (StatusCode::BAD_GATEWAY, "Cluster request failed", text)
             }
             Trouble::NeedsLogin(text) | Trouble::Again(text) | Trouble::Failed(text) => {
                 let status = StatusCode::INTERNAL_SERVER_ERROR;
-                (status, "Something is broken", text)
+                (status, "Internal error", text)
             }
         }
     }

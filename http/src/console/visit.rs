@@ -1,4 +1,4 @@
-//! One request for a page: who looks, and the cluster in that person's name.
+//! A page request: the user, and access to the cluster on that user's behalf.
 
 use super::guard::is_led_by_others;
 use super::{Console, Frame, Section, Trouble, assets, cookie};
@@ -17,34 +17,34 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tidelog_client::{Admin, ByteStream, ClientConfig, Connector, Operation, ResourceKind};
 
-/// A topic that no broker knows by then is not there.
+/// A topic that no broker knows after this time is treated as nonexistent.
 const UNKNOWN_LIMIT: Duration = Duration::from_millis(300);
-/// Nobody looks at an empty page for longer.
+/// The longest that a user should wait for a page.
 const CALL_LIMIT: Duration = Duration::from_secs(10);
 
-/// A request for a page. Where people have to log in, there is none before that.
+/// A page request. If login is required, extracting one fails until the user has logged in.
 pub struct Visit {
     pub console: Arc<Console>,
     pub person: Person,
-    /// Of the session, where somebody has logged in.
+    /// The session secret, if the user is logged in.
     pub secret: Option<String>,
     pub takes_gzip: bool,
-    /// Whether a password can be sent: nobody on the way reads it.
+    /// Whether the connection is confidential enough to send a password.
     pub is_private: bool,
     /// Path and query of the page.
     pub place: String,
 }
 
 impl Visit {
-    /// The cluster as this person may see and change it.
+    /// An admin client with this user's permissions.
     ///
     /// # Errors
-    /// When no broker answers.
+    /// Fails if no broker responds.
     pub async fn admin(&self) -> super::Result<Arc<Admin>> {
         self.console.admins.of(self).await
     }
 
-    /// For producers and consumers in this person's name.
+    /// The configuration for producers and consumers that act on behalf of this user.
     #[must_use]
     pub fn client(&self) -> ClientConfig {
         let house = self.console.house.clone();
@@ -59,13 +59,13 @@ impl Visit {
             .with_connector(Arc::new(connector))
     }
 
-    /// Whether it is worth to show this person a button for that.
+    /// Whether this user is authorized for an operation, to decide whether to show its button.
     #[must_use]
     pub fn may(&self, what: Operation, to: (ResourceKind, &str)) -> bool {
         self.console.house.may(&self.person, what, to)
     }
 
-    /// What all pages have in common.
+    /// The layout data that all pages share.
     #[must_use]
     pub fn frame(&self, section: Section, title: impl Into<String>) -> Frame {
         Frame {
@@ -99,7 +99,7 @@ impl FromRequestParts<Arc<Console>> for Visit {
                         Trouble::Again(place.to_owned())
                     }
                     Method::GET => Trouble::NeedsLogin(place.to_owned()),
-                    // What was to be changed has to be said anew.
+                    // A form submission is not replayed after login.
                     _ => Trouble::NeedsLogin(String::new()),
                 });
             }
@@ -116,7 +116,7 @@ impl FromRequestParts<Arc<Console>> for Visit {
     }
 }
 
-/// Secret and name of the session that the browser has a cookie of.
+/// The secret and user name of the session named by the request's cookies.
 pub fn logged_in(console: &Console, asked: &HeaderMap) -> Option<(String, String)> {
     let credentials = |name: &str| console.house.credentials(name);
     let mut secrets = cookie::secrets(asked).into_iter();
@@ -126,7 +126,7 @@ pub fn logged_in(console: &Console, asked: &HeaderMap) -> Option<(String, String
     })
 }
 
-/// Connections that stay inside the cluster.
+/// Connects to brokers through the cluster's internal channels, on behalf of a user.
 struct Inside {
     house: Arc<dyn House>,
     person: Person,
@@ -134,7 +134,7 @@ struct Inside {
 
 impl fmt::Debug for Inside {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "inside, for {}", self.person.name)
+        write!(f, "loopback for {}", self.person.name)
     }
 }
 
@@ -145,13 +145,13 @@ impl Connector for Inside {
     }
 }
 
-/// The clients of people who have looked at pages a moment ago: each knows the cluster already.
+/// A cache of admin clients for recent users, whose metadata is already loaded.
 #[derive(Default)]
 pub struct Admins(Mutex<HashMap<Whose, Used>>);
 
-/// Name and address.
+/// The user name and address.
 type Whose = (String, SocketAddr);
-/// The client, and when it was used last.
+/// The client and the time of its last use.
 type Used = (Arc<Admin>, Instant);
 
 impl Admins {
@@ -159,7 +159,7 @@ impl Admins {
     const COUNT_MAX: usize = 100;
 
     async fn of(&self, visit: &Visit) -> super::Result<Arc<Admin>> {
-        // Rules go by the address, not by the port.
+        // ACLs match on the host, not the port.
         let whose = (
             visit.person.name.clone(),
             SocketAddr::new(visit.person.address.ip(), 0),

@@ -1,27 +1,28 @@
-//! Can transactions be put in one order that agrees with what they read and wrote?
+//! Checks that transactions can be ordered consistently with their reads and writes.
 //!
-//! Nodes are transactions that were acknowledged, or of which something was read. An edge from one
-//! to another says that it must come first:
-//! - *read*: the other read a value it wrote;
-//! - *process*: the same client made both, one after the other;
-//! - *write*: it has the lower of two neighbouring offsets in a key.
+//! The nodes are transactions that were acknowledged or whose writes were read. An edge from A to B
+//! means that A must come first:
+//! - *read*: B read a value that A wrote;
+//! - *process*: the same client ran A and then B;
+//! - *write*: A has the lower of two adjacent offsets in a key.
 //!
-//! A circle of read and process edges must not be (G1c). Kafka writes records of open transactions
-//! as they come, so circles with write edges are allowed (G0 and its kin); they are counted.
+//! A cycle of read and process edges is an anomaly (G1c). Kafka appends the records of open
+//! transactions as they arrive, so cycles with write edges (G0 and related) are allowed and only
+//! counted.
 
 use std::collections::{BTreeMap, HashMap};
 
 use super::log::Log;
 use crate::history::{History, Key, Kind, Op, ProcessId, Value};
 
-/// What was found.
+/// The cycles in a history.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Cycles {
-    /// One value of each transaction of each circle.
+    /// For each cycle, one value of each of its transactions.
     pub g1c: Vec<Vec<Value>>,
-    /// Circles of write edges alone.
+    /// The number of cycles of write edges only.
     pub g0: usize,
-    /// Circles that need write edges and others.
+    /// The number of cycles that need both write edges and other edges.
     pub g1c_by_write_order: usize,
 }
 
@@ -69,7 +70,7 @@ fn nodes<'a>(history: &'a History, log: &Log) -> Vec<Node<'a>> {
 }
 
 impl Cycles {
-    /// Looks for circles of each kind.
+    /// Finds the cycles of each kind.
     #[must_use]
     pub fn of(history: &History, log: &Log) -> Self {
         let nodes = nodes(history, log);
@@ -123,7 +124,7 @@ impl Cycles {
     }
 }
 
-/// The strongly connected parts with more than one node (Tarjan, without recursion).
+/// The strongly connected components with more than one node (iterative Tarjan).
 fn circles(graph: &Graph) -> Vec<Vec<usize>> {
     const NEW: usize = usize::MAX;
     let count = graph.len();
@@ -135,7 +136,7 @@ fn circles(graph: &Graph) -> Vec<Vec<usize>> {
         if index[root] != NEW {
             continue;
         }
-        // A node, and how many of its successors were looked at.
+        // A node, and how many of its successors have been visited.
         let mut path = vec![(root, 0)];
         while let Some((node, looked_at)) = path.last_mut() {
             let node = *node;
@@ -179,7 +180,7 @@ mod tests {
     use super::*;
     use crate::check::{self, Anomaly};
 
-    /// A transaction of `process` that wrote one value to key `k<value>`, and read others.
+    /// Adds a transaction of `process` that wrote one value to key `k<value>` and read others.
     fn txn(h: &mut History, process: ProcessId, value: Value, read: &[Value]) {
         let of = |value: &Value| (format!("k{value}"), vec![(0, *value)]);
         let op = Op::Txn {
@@ -224,7 +225,7 @@ mod tests {
         txn(&mut history, 0, 1, &[3]);
         txn(&mut history, 1, 2, &[]);
         txn(&mut history, 0, 4, &[]);
-        // 3 has read 4, which follows 1 in its process, which has read 3.
+        // 3 read 4, which follows 1 in its process, and 1 read 3.
         txn(&mut history, 2, 3, &[4]);
         let found = check::all(&history).anomalies;
         let circle = |a: &Anomaly| matches!(a, Anomaly::G1c { values } if values.len() == 3);

@@ -1,5 +1,5 @@
-//! Does what a consumer group commits only go forward, and did the group see all that lies before
-//! it?
+//! Checks that a consumer group's committed offsets only advance, and that the group received every
+//! record below them.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -7,7 +7,7 @@ use super::Anomaly;
 use super::log::Log;
 use crate::history::{History, Key, Kind, Op, ProcessId, Value};
 
-/// The greatest offset known to be committed, of each group's keys.
+/// The highest offset known to be committed, by group and key.
 type Floors = BTreeMap<(String, Key), i64>;
 
 fn raise(floors: &mut Floors, group: &str, offsets: &BTreeMap<Key, i64>) {
@@ -19,11 +19,12 @@ fn raise(floors: &mut Floors, group: &str, offsets: &BTreeMap<Key, i64>) {
     }
 }
 
-/// Answers of a coordinator below what had been committed, or seen to be, before it was asked.
+/// Finds coordinator responses below an offset that was committed, or observed as committed, before
+/// the request.
 ///
-/// A commit that a client sent twice, of which the first copy arrives after a later commit, may go
-/// back by Kafka's protocol, which has no sequence of commits; the clients here wait for an answer
-/// to one before they send the next.
+/// Kafka's protocol does not sequence commits, so a retried commit whose first copy arrives after a
+/// later commit may legally move the offset back. These clients wait for the response to one commit
+/// before sending the next.
 #[must_use]
 pub fn committed_offset_went_back(history: &History) -> Vec<Anomaly> {
     let mut found = Vec::new();
@@ -56,7 +57,7 @@ pub fn committed_offset_went_back(history: &History) -> Vec<Anomaly> {
     found
 }
 
-/// Acknowledged values below what a group has committed that no member was given.
+/// Finds acknowledged values below a group's committed offset that no member received.
 #[must_use]
 pub fn undelivered(history: &History, log: &Log) -> Vec<Anomaly> {
     let mut floors = Floors::new();

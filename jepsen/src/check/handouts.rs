@@ -1,34 +1,35 @@
-//! Is each record of a queue with one member at a time, and with none once it is done with?
+//! Checks that at most one member holds each share group record at a time, and none once it is
+//! acknowledged.
 //!
-//! Brokers decide when a lock begins, and clients learn of it later. So a record counts as a
-//! member's from the answer that brought it until its lock can end at the earliest, which is its
-//! duration after the question was sent; and only if the member's session is known to have lived
-//! on, as a broker gives back what the members of broken connections had.
+//! Brokers decide when a lock starts, and clients learn of it later. So a member is considered to
+//! hold a record from the fetch response until the earliest possible lock expiry, which is the lock
+//! duration after the request was sent. This applies only if the member's session is known to have
+//! survived, because a broker releases the records of broken connections.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use super::Anomaly;
 use crate::history::{Event, History, Key, Kind, Op, ProcessId, Settled, Taken};
 
-/// Times are noted in whole milliseconds, on both sides.
+/// Tolerance, because both sides record times in whole milliseconds.
 const ROUNDING_MS: u64 = 3;
 
-/// A place in the history, and its time.
+/// An index in the history, and its time.
 #[derive(Clone, Copy)]
 struct Moment {
     at: usize,
     at_ms: u64,
 }
 
-/// A record that was given to a member.
+/// One acquisition of a record by a member.
 struct HandOut {
     process: ProcessId,
     session: u64,
     deliveries: i64,
     answered: usize,
-    /// No lock on it ends before.
+    /// The earliest possible expiry of its lock.
     until_ms: u64,
-    /// The member has said what becomes of it.
+    /// The member has sent an acknowledgement.
     is_settled: bool,
     /// The broker has confirmed that acknowledgement.
     is_confirmed: bool,
@@ -37,11 +38,11 @@ struct HandOut {
 #[derive(Default)]
 struct Record {
     hand_outs: Vec<HandOut>,
-    /// When a member was told that nobody gets it again.
+    /// The history index at which an accept or reject was confirmed.
     done: Option<usize>,
 }
 
-/// An answer with records.
+/// A fetch response with records.
 struct Answer<'a> {
     process: ProcessId,
     group: &'a str,
@@ -54,23 +55,24 @@ struct Answer<'a> {
 #[derive(Default)]
 struct Queues<'a> {
     records: HashMap<(&'a str, &'a Key, i64), Record>,
-    /// Each process has one at a time, and leaves it when it begins another.
+    /// The current session of each process. Starting a new one abandons the old one.
     sessions: HashMap<ProcessId, u64>,
-    /// The last question of each session that was answered.
+    /// The last request of each session that got a response.
     lived: HashMap<u64, usize>,
     /// Sessions that their members have tried to close.
     closed: HashSet<u64>,
-    /// Two members have one record, if the session of the first has lived past this.
+    /// Possible double holders. Each is an anomaly if the first holder's session survived past the
+    /// given index.
     suspected: Vec<(u64, usize, Anomaly)>,
     found: Vec<Anomaly>,
 }
 
-/// Records that two members had at once, that were handed out after a member was told that they are
-/// done with, or whose count of deliveries did not grow.
+/// Finds records that two members held at once, that were delivered after a confirmed
+/// acknowledgement, or whose delivery count did not increase.
 #[must_use]
 pub fn hand_outs(history: &History) -> Vec<Anomaly> {
     let mut queues = Queues::default();
-    // A member sends what it has done along with its question for more.
+    // A member sends its acknowledgements together with its next fetch.
     let mut asked: HashMap<(ProcessId, bool), Moment> = HashMap::new();
     for (at, event) in history.events.iter().enumerate() {
         let (session, at_ms, is_take) = match event.op {
@@ -233,7 +235,7 @@ mod tests {
             let mut story = Story::default();
             story.take(1, 100, 150, &[(7, 1)]);
             story.take(2, second_ms, second_ms + 50, &[(7, 2)]);
-            // Its session has lived on.
+            // The first member's session survived.
             story.take(1, 6_000, 6_010, &[]);
             assert_eq!(names(&story), expected, "at {second_ms}");
         }
@@ -252,9 +254,9 @@ mod tests {
         let lives = |story: &mut Story| story.take(1, 2_000, 2_010, &[]);
         let nothing = |_: &mut Story| {};
         assert_eq!(both(&nothing, &lives), ["two-holders"]);
-        // Nobody knows whether the broker has still seen its connection.
+        // It is unknown whether the broker still saw the connection.
         assert_eq!(both(&nothing, &nothing), Vec::<String>::new());
-        // It was given back, though nobody knows when.
+        // The record was released at an unknown time.
         let gives_back =
             |story: &mut Story| story.settle(1, Kind::Info, 7, Settled::Release, 500, 600);
         assert_eq!(both(&gives_back, &lives), Vec::<String>::new());
@@ -298,7 +300,8 @@ mod tests {
     fn a_record_may_come_while_it_is_being_done_with() {
         let mut story = Story::default();
         story.take(1, 100, 150, &[(7, 1)]);
-        // Somebody asked before the first was told, and was answered late.
+        // The second member fetched before the acknowledgement was confirmed, and got a late
+        // response.
         story.ask(2, 200);
         story.settle(1, Kind::Ok, 7, Settled::Accept, 210, 250);
         story.answer(2, 300, &[(7, 2)]);

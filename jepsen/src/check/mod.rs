@@ -1,7 +1,7 @@
-//! The checkers: each takes a history and names what must not have happened.
+//! The checkers. Each takes a history and returns the anomalies in it.
 //!
-//! [`Log`] is what all of them start from: for each key, which values were seen at which offset,
-//! from acknowledgements and polls together.
+//! They share a [`Log`], which records for each key the values seen at each offset, from both
+//! acknowledgements and polls.
 
 mod cycles;
 mod groups;
@@ -44,7 +44,7 @@ pub use topics::topics;
 pub use transactions::{aborted_read, fractured_read, precommitted_read};
 pub use transfers::transfers;
 
-/// Something that must not have happened, with where.
+/// A violated guarantee, and where it occurred.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case", tag = "anomaly")]
 pub enum Anomaly {
@@ -54,8 +54,8 @@ pub enum Anomaly {
         value: Value,
         offset: Option<i64>,
     },
-    /// An acknowledged value that no poll returned, past everything read: a loss, or a reader that
-    /// stopped too early; in a history whose readers reached the end it must not be there.
+    /// An acknowledged value beyond the last offset read, which no poll returned. It was lost, or
+    /// the readers stopped too early. This must not occur if they reached the end.
     Unseen { key: Key, value: Value },
     /// One value at several offsets.
     Duplicate {
@@ -69,7 +69,7 @@ pub enum Anomaly {
         offset: i64,
         values: Vec<Value>,
     },
-    /// A reader went past records that are there, without having been assigned anew.
+    /// A consumer skipped existing records without a reassignment.
     PollSkip {
         process: ProcessId,
         key: Key,
@@ -77,14 +77,14 @@ pub enum Anomaly {
         to: i64,
         skipped: Vec<i64>,
     },
-    /// A reader was given an offset at or below one it had been given.
+    /// A consumer received an offset at or below one that it had already received.
     NonmonotonicPoll {
         process: ProcessId,
         key: Key,
         from: i64,
         to: i64,
     },
-    /// One poll went past records that are there.
+    /// A single poll skipped existing records.
     IntPollSkip {
         process: ProcessId,
         key: Key,
@@ -92,31 +92,32 @@ pub enum Anomaly {
         to: i64,
         skipped: Vec<i64>,
     },
-    /// One poll returned an offset at or below one before it.
+    /// A single poll returned an offset at or below an earlier one in the same poll.
     IntNonmonotonicPoll {
         process: ProcessId,
         key: Key,
         from: i64,
         to: i64,
     },
-    /// Two values of one transaction lie in a key against the order they were sent in.
+    /// Two values of one transaction are stored in a key in the opposite order from that in which
+    /// they were sent.
     IntNonmonotonicSend {
         process: ProcessId,
         key: Key,
         from: i64,
         to: i64,
     },
-    /// Transactions of which each has read from one before it, or follows it in its process, in a
-    /// circle: information flowed back in time. One value of each is named.
+    /// A cycle of transactions, each of which read from its predecessor or followed it in the same
+    /// process. Lists one value of each transaction.
     G1c { values: Vec<Value> },
-    /// A later send of one process was given an offset at or below an earlier one's.
+    /// A later send of one process got an offset at or below that of an earlier send.
     NonmonotonicSend {
         process: ProcessId,
         key: Key,
         from: i64,
         to: i64,
     },
-    /// A value is first in the log behind one that the same client sent later.
+    /// A value first appears in the log after one that the same client sent later.
     Overtaken {
         process: ProcessId,
         key: Key,
@@ -124,50 +125,50 @@ pub enum Anomaly {
         offset: i64,
         by: Value,
     },
-    /// A value of an aborted transaction, or of a send that certainly failed, was read (G1a).
+    /// A value of an aborted transaction, or of a send that definitely failed, was read (G1a).
     AbortedRead {
         process: ProcessId,
         key: Key,
         value: Value,
     },
-    /// A value was read before anybody asked for the commit of its transaction.
+    /// A value was read before the commit of its transaction was requested.
     PrecommittedRead {
         process: ProcessId,
         key: Key,
         value: Value,
     },
-    /// Of a transaction whose end nobody was told of some values are there and others are not,
-    /// although readers reached the end.
+    /// Only some values of a transaction with an unknown outcome are visible, although the readers
+    /// reached the end.
     FracturedRead { seen: Value, missing: Value },
-    /// A group's coordinator told less than what had been committed before it was asked.
+    /// A group's coordinator returned an offset below one that was committed before the request.
     CommittedOffsetWentBack {
         group: String,
         key: Key,
         from: i64,
         to: Option<i64>,
     },
-    /// An acknowledged value below what a group has committed that no member was given.
+    /// An acknowledged value below a group's committed offset was never delivered to any member.
     Undelivered {
         group: String,
         key: Key,
         value: Value,
         committed: i64,
     },
-    /// Two members of a group had a partition in the same generation.
+    /// Two members of a group owned a partition in the same generation.
     TwoOwners {
         group: String,
         generation: i32,
         key: Key,
         processes: [ProcessId; 2],
     },
-    /// Of a transfer one account is seen and another is not.
+    /// A transfer is visible in one account but not in the other.
     TornTransfer {
         process: ProcessId,
         bank: String,
         number: Value,
         missing: String,
     },
-    /// The balances of a bank do not add up to what it was opened with.
+    /// A bank's balances do not add up to its opening total.
     WrongTotal {
         process: ProcessId,
         bank: String,
@@ -181,23 +182,23 @@ pub enum Anomaly {
         from: Option<Value>,
         to: Value,
     },
-    /// An acknowledged transfer is not there at the end.
+    /// An acknowledged transfer is missing at the end.
     LostTransfer { bank: String, number: Value },
-    /// A record of a queue was with two members at once.
+    /// Two members of a share group held the lock on a record at the same time.
     TwoHolders {
         group: String,
         key: Key,
         offset: i64,
         processes: [ProcessId; 2],
     },
-    /// A record was handed out after a member had been told that it is done with.
+    /// A record was delivered again after its acknowledgement was confirmed.
     HandedOutAgain {
         group: String,
         key: Key,
         offset: i64,
         process: ProcessId,
     },
-    /// A record was handed out again, and it was not counted.
+    /// A record was redelivered without an increase in its delivery count.
     DeliveriesWentBack {
         group: String,
         key: Key,
@@ -205,42 +206,41 @@ pub enum Anomaly {
         from: i64,
         to: i64,
     },
-    /// Nothing is left in a queue, and nobody has handled this acknowledged value.
+    /// The queue is empty, but no member processed this acknowledged value.
     Unhandled {
         group: String,
         key: Key,
         value: Value,
     },
-    /// There is no dead letter of a record whose rejection was acknowledged.
+    /// A record whose rejection was confirmed has no dead letter.
     DeadLetterMissing {
         group: String,
         key: Key,
         offset: i64,
     },
-    /// There is a dead letter of a record that a member has handled.
+    /// A record that a member processed has a dead letter.
     BuriedAlive {
         group: String,
         key: Key,
         offset: i64,
     },
-    /// A record that nobody rejected became a dead letter before it was tried as often as it should
-    /// be.
+    /// A record that was never rejected became a dead letter before reaching the delivery limit.
     GivenUpEarly {
         group: String,
         key: Key,
         offset: i64,
         deliveries: i64,
     },
-    /// Two topics were given the same id.
+    /// Two topics got the same id.
     TopicIdReused { topic: String, id: String },
-    /// A topic whose deletion was acknowledged is still there at the end.
+    /// A topic whose deletion was acknowledged still exists at the end.
     DeletedTopicThere { topic: String, id: String },
-    /// A topic that was created, and that nobody deleted, is not there at the end.
+    /// A topic that was created and never deleted is missing at the end.
     CreatedTopicMissing { topic: String, id: String },
 }
 
 impl Anomaly {
-    /// As Jepsen calls it, in small letters.
+    /// The anomaly's Jepsen-style name, in lower case.
     #[must_use]
     pub fn name(&self) -> String {
         let named = serde_json::to_value(self).unwrap_or_default();
@@ -252,16 +252,17 @@ impl Anomaly {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Report {
     pub anomalies: Vec<Anomaly>,
-    /// Acknowledged sends and transfers that were checked; a history without any proves nothing.
+    /// The number of acknowledged sends and transfers that were checked. A history without any
+    /// proves nothing.
     pub acknowledged_count: usize,
-    /// Distinct (key, offset) pairs and snapshots of accounts that were read.
+    /// The number of distinct (key, offset) pairs and account snapshots that were read.
     pub read_count: usize,
-    /// What Kafka's protocol allows although it may surprise, and how often it was seen.
+    /// Counts of behaviours that are surprising but allowed by Kafka's protocol.
     pub allowed: BTreeMap<&'static str, usize>,
 }
 
 impl Report {
-    /// Whether nothing was found, and there was something to look at.
+    /// Whether the history is non-trivial and has no anomalies.
     #[must_use]
     pub fn is_valid(&self) -> bool {
         self.anomalies.is_empty() && self.acknowledged_count > 0 && self.read_count > 0

@@ -1,5 +1,5 @@
-//! A search through a topic, in small steps with pauses: producers come first. It ends with its
-//! budget, and says where to go on.
+//! Searches a topic in small steps with pauses between them, so that producers take priority. A
+//! search stops when its budget is spent, and reports where to resume.
 
 use super::Found;
 use super::cursor::{Cursor, Step, Way, size};
@@ -11,17 +11,18 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tidelog_client::{Error, Result};
 
-/// Read at once, of one partition.
+/// How much of one partition is read per step.
 const STEP: Step = Step {
     bytes: 1 << 20,
     offsets: 1 << 20,
 };
-/// Pauses are so many times as long as the step before them.
+/// A pause lasts this many times as long as the preceding step.
 const REST: u32 = 2;
-/// Longer ones would give time away: a broker that answers late has others to wait for.
+/// Caps the pause. Longer pauses would waste time, because a slow response may only mean that the
+/// broker was waiting for others.
 const REST_MAX: Duration = Duration::from_millis(200);
 
-/// When a search ends before the topic does.
+/// Limits that stop a search before the end of the topic.
 #[derive(Debug, Clone, Copy)]
 pub struct Budget {
     pub time: Duration,
@@ -29,33 +30,33 @@ pub struct Budget {
     pub hits: usize,
 }
 
-/// Why it has ended.
+/// Why a search stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum End {
-    /// Everything was looked at.
+    /// All records were searched.
     All,
     Time,
     Bytes,
     Hits,
 }
 
-/// How far it is.
+/// The progress of a search.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Progress {
     pub records: u64,
     pub bytes: usize,
     pub hits: usize,
-    /// Of all offsets, from 0 to 100.
+    /// The share of offsets searched, from 0 to 100.
     pub percent: u8,
-    /// Of the record that was looked at last.
+    /// The timestamp of the last record searched.
     pub time_ms: Option<i64>,
 }
 
 struct Lane {
     cursor: Cursor,
-    /// Of the last record; the partition that is behind is read next.
+    /// The timestamp of the last record read. The partition that lags furthest is read next.
     time_ms: Option<i64>,
-    /// Where to go on when that is not where the cursor is.
+    /// The resume offset, if it differs from the cursor's position.
     goes_on: Option<i64>,
 }
 
@@ -68,7 +69,7 @@ pub struct Search {
     offsets: i64,
     started: Instant,
     progress: Progress,
-    /// What cannot be read.
+    /// Partitions that could not be read.
     pub failed: Vec<(i32, Error)>,
 }
 
@@ -119,7 +120,7 @@ impl Search {
         }
     }
 
-    /// Why there is no next step.
+    /// Why the search has stopped, or `None` if it can continue.
     pub fn end(&self) -> Option<End> {
         let Budget { time, bytes, hits } = self.budget;
         if self.progress.hits >= hits {
@@ -134,7 +135,7 @@ impl Search {
         (self.started.elapsed() >= time).then_some(End::Time)
     }
 
-    /// Where to go on: what lies beyond these offsets is not looked at yet.
+    /// The offset at which to resume in each partition.
     pub fn marks(&self) -> BTreeMap<i32, i64> {
         let marks = self.lanes.iter().map(|(&partition, lane)| {
             let left = lane.cursor.left();
@@ -147,7 +148,7 @@ impl Search {
         marks.collect()
     }
 
-    /// The partition that is furthest behind the others.
+    /// The partition whose search position lags furthest in time.
     fn next(&self) -> Option<i32> {
         let has_failed =
             |partition: &i32| self.failed.iter().any(|(failed, _)| failed == partition);
@@ -155,7 +156,7 @@ impl Search {
             .lanes
             .iter()
             .filter(|(partition, lane)| !lane.cursor.is_done() && !has_failed(partition));
-        // One that was not read yet comes first.
+        // A partition that has not been read yet comes first.
         let behind = |lane: &Lane| match (self.way, lane.time_ms) {
             (_, None) => i64::MIN,
             (Way::Back, Some(time)) => time.saturating_neg(),
@@ -165,10 +166,10 @@ impl Search {
         next.map(|(partition, _)| *partition)
     }
 
-    /// Reads a little, and returns what was found there, in the order of the way.
+    /// Reads one step and returns its hits, in the search direction.
     ///
     /// # Errors
-    /// When nothing can be read at all.
+    /// Fails if the read fails as a whole.
     pub async fn step(&mut self) -> Result<Vec<(Found, Hit)>> {
         let Some(partition) = self.next() else {
             return Ok(Vec::new());
@@ -200,7 +201,7 @@ impl Search {
         Ok(hits)
     }
 
-    /// Leaves out what is more than the budget has, to be found when the search goes on.
+    /// Drops the hits that exceed the budget. A resumed search finds them again.
     fn give(&mut self, partition: i32, hits: &mut Vec<(Found, Hit)>) {
         hits.truncate(self.budget.hits - self.progress.hits);
         self.progress.hits += hits.len();
@@ -216,7 +217,7 @@ impl Search {
     }
 }
 
-/// Those that the filter finds. It may take a while, so it leaves the async workers.
+/// Applies the filter on a blocking thread, because it may be slow.
 async fn matching(filter: Arc<Filter>, found: Vec<Found>) -> Vec<(Found, Hit)> {
     let matching = tokio::task::spawn_blocking(move || {
         let hits = found.into_iter().filter_map(|found| {

@@ -1,21 +1,21 @@
-//! Bytes of keys, values and headers as text: what they are is found out, or said by hand.
+//! Renders keys, values and headers as text. The format is detected or chosen by the user.
 
 use super::indent::indented;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use std::fmt::Write as _;
 
-/// Characters in a list.
+/// Maximum number of characters shown in a list.
 pub const SHORT: usize = 300;
-/// Bytes on a page of their own; the rest is there by download.
+/// Maximum number of bytes shown on a record's own page. The rest is available as a download.
 pub const LONG_BYTES: usize = 64 << 10;
-/// Of bytes that are no text, as each takes five characters.
+/// The same limit for binary data, lower because each byte takes five characters.
 const HEX_BYTES: usize = 8 << 10;
-/// Confluent's serialisers begin with this byte and the schema's id in four more.
+/// Confluent's serializers prefix a payload with this byte and a four-byte schema id.
 const MAGIC: u8 = 0;
 const MAGIC_BYTES: usize = 5;
 
-/// How bytes are read.
+/// The format in which bytes are displayed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Form {
@@ -29,7 +29,7 @@ pub enum Form {
 }
 
 impl Form {
-    /// Those that can be chosen by hand: form, word in addresses, word on pages.
+    /// The formats that the user can choose, with their URL value and their label.
     pub const ALL: [(Form, &'static str, &'static str); 5] = [
         (Form::Auto, "auto", "Auto"),
         (Form::Json, "json", "JSON"),
@@ -45,28 +45,28 @@ impl Form {
     }
 }
 
-/// Which part of a record it is: keys are often numbers.
+/// The part of a record being rendered. Keys are often numbers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Part {
     Key,
     Value,
 }
 
-/// Bytes as text, with a part of it that was looked for.
+/// Rendered bytes, optionally split around a search match.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Shown {
     pub text: String,
-    /// Empty where nothing was looked for.
+    /// The matched text. Empty outside a search.
     pub hit: String,
     pub behind: String,
-    /// What the bytes were taken for.
+    /// The name of the format that was used.
     pub form: String,
     pub bytes: usize,
-    /// There are more than are shown.
+    /// Whether the text is truncated.
     pub is_cut: bool,
 }
 
-/// What bytes are taken for, and which of them are left when what stands before is taken off.
+/// The detected format, and the payload without its schema registry prefix.
 struct Read<'a> {
     form: Form,
     schema: Option<u32>,
@@ -88,7 +88,7 @@ impl Read<'_> {
     }
 }
 
-/// Begins as text does, as far as it is looked at.
+/// The start of `bytes` as a string, if it looks like text.
 fn text(bytes: &[u8]) -> Option<&str> {
     let (start, is_cut) = match bytes.get(..LONG_BYTES) {
         Some(start) => (start, start.len() < bytes.len()),
@@ -96,7 +96,7 @@ fn text(bytes: &[u8]) -> Option<&str> {
     };
     let text = match std::str::from_utf8(start) {
         Ok(text) => text,
-        // The last character may have been cut through.
+        // Truncation may have split the last character.
         Err(error) if is_cut && error.error_len().is_none() => {
             std::str::from_utf8(&start[..error.valid_up_to()]).ok()?
         }
@@ -108,7 +108,7 @@ fn text(bytes: &[u8]) -> Option<&str> {
 
 fn is_json(bytes: &[u8], text: &str) -> bool {
     let begins = text.trim_start().starts_with(['{', '[']);
-    // Of a long one the beginning says enough.
+    // A long value is judged by its first character alone.
     begins && (bytes.len() > LONG_BYTES || serde_json::from_str::<IgnoredAny>(text).is_ok())
 }
 
@@ -119,7 +119,7 @@ fn number(bytes: &[u8]) -> Option<i64> {
     }
 }
 
-/// A schema's id, and what follows it. Ids begin with 1.
+/// Splits off a schema registry prefix. Schema ids start at 1.
 fn schema(bytes: &[u8]) -> Option<(u32, &[u8])> {
     let (&[magic, ref id @ ..], payload) = bytes.split_first_chunk::<MAGIC_BYTES>()?;
     if magic != MAGIC {
@@ -161,7 +161,7 @@ fn read(bytes: &[u8], part: Part, wanted: Form) -> Read<'_> {
     }
 }
 
-/// The beginning, in a line.
+/// Renders the start of the bytes on one line.
 #[must_use]
 pub fn short(bytes: &[u8], part: Part, wanted: Form) -> Shown {
     let read = read(bytes, part, wanted);
@@ -172,7 +172,7 @@ pub fn short(bytes: &[u8], part: Part, wanted: Form) -> Shown {
             (hex(shown), shown.len() < read.payload.len())
         }
         _ => {
-            // A character has four bytes at most.
+            // A UTF-8 character has at most four bytes.
             let start = &read.payload[..read.payload.len().min(4 * SHORT)];
             cut(
                 &String::from_utf8_lossy(start),
@@ -229,7 +229,7 @@ fn cut(text: &str, characters: usize, is_cut: bool) -> (String, bool) {
     }
 }
 
-/// What is around a place that was looked for, in a line. The place is a range of `bytes`.
+/// Renders the context of a search match on one line. `hit` is a range of `bytes`.
 #[must_use]
 pub fn around(bytes: &[u8], part: Part, hit: std::ops::Range<usize>) -> Shown {
     let seen = read(bytes, part, Form::Auto);
@@ -237,7 +237,7 @@ pub fn around(bytes: &[u8], part: Part, hit: std::ops::Range<usize>) -> Shown {
         return short(bytes, part, Form::Auto);
     }
     let before = &bytes[hit.start.saturating_sub(SHORT / 3)..hit.start];
-    // A character may have been cut through.
+    // Skip the rest of a character that was split.
     let begins = before.iter().position(|byte| (*byte as i8) >= -0x40);
     let before = &before[begins.unwrap_or(before.len())..];
     let text = String::from_utf8_lossy(before).into_owned();
@@ -263,7 +263,7 @@ pub fn around(bytes: &[u8], part: Part, hit: std::ops::Range<usize>) -> Shown {
     }
 }
 
-/// As much as a page of its own has, with a line for each value of JSON.
+/// Renders the bytes for a record's own page, with JSON pretty-printed.
 #[must_use]
 pub fn long(bytes: &[u8], part: Part, wanted: Form) -> Shown {
     let read = read(bytes, part, wanted);
@@ -298,7 +298,7 @@ pub fn long(bytes: &[u8], part: Part, wanted: Form) -> Shown {
     }
 }
 
-/// Sixteen bytes a line: where it begins, the bytes, and those of them that are letters.
+/// A hex dump with 16 bytes per line: the offset, the bytes, and their printable characters.
 fn dump(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len() * 5);
     for (line, bytes) in bytes.chunks(16).enumerate() {
@@ -380,7 +380,7 @@ mod tests {
         assert_eq!((shown.text.chars().count(), shown.is_cut), (SHORT, true));
         let shown = long(text.as_bytes(), Part::Value, Form::Auto);
         assert_eq!((shown.text.len(), shown.is_cut), (LONG_BYTES, true));
-        // Cut through a character.
+        // The limit splits a character.
         let odd = format!("a{text}");
         let shown = long(odd.as_bytes(), Part::Value, Form::Auto);
         assert_eq!((shown.text.len(), &*shown.form), (LONG_BYTES - 1, "text"));
@@ -400,7 +400,7 @@ mod tests {
     #[test]
     fn what_was_found_stands_between_what_is_around_it() {
         let text = format!("{}needle{}", "\u{e4}".repeat(500), "b".repeat(500));
-        let at = text.find("needle").expect("it is there");
+        let at = text.find("needle").expect("the needle");
         let shown = around(text.as_bytes(), Part::Value, at..at + 6);
         assert_eq!(shown.hit, "needle");
         assert!(shown.text.starts_with("…\u{e4}") && shown.text.ends_with('\u{e4}'));

@@ -1,5 +1,5 @@
-//! Which offsets are meant: of all partitions or of one, from a place as people write it, or behind
-//! and before those that another page had.
+//! The offset ranges to read: of one or all partitions, from a position that the user typed, or
+//! before or after another page.
 
 use super::cursor::Way;
 use crate::console::{Result, Trouble};
@@ -15,17 +15,17 @@ use tidelog_client::{Admin, PartitionContents, StartPosition, TopicInfo, TopicPa
 /// Half-open ranges of offsets, by partition.
 pub type Spans = BTreeMap<i32, Range<i64>>;
 
-/// Of a topic's partitions.
+/// The offsets and sizes of a topic's partitions.
 pub type Contents = BTreeMap<TopicPartition, PartitionContents>;
 
-/// A leader that says nothing for so long is left out.
+/// A leader that does not respond within this time is skipped.
 const ENDS_LIMIT: Duration = Duration::from_secs(3);
 
-/// What is there, of one partition or of all; `known` has what leaders have told of them in time.
-/// Those whose leaders say nothing are missing.
+/// The offset ranges of one partition or of all. `known` holds what leaders have already reported.
+/// Partitions whose leaders do not respond are omitted.
 ///
 /// # Errors
-/// When the topic has no such partition.
+/// Fails if the topic has no such partition.
 pub async fn all(
     admin: &Admin,
     topic: &Arc<TopicInfo>,
@@ -56,10 +56,11 @@ pub async fn all(
     Ok(wanted.collect())
 }
 
-/// The offsets that a place stands for.
+/// Resolves a position typed by the user to an offset in each partition.
 ///
 /// # Errors
-/// When the text names no place, in words; or when a leader does not say.
+/// The inner error describes an invalid position. The outer one means that a leader did not
+/// respond.
 pub async fn find(
     admin: &Admin,
     topic: &str,
@@ -68,7 +69,7 @@ pub async fn find(
 ) -> Result<Result<BTreeMap<i32, i64>, String>> {
     let place = match place(text.trim()) {
         Ok(place) => place,
-        Err(reason) => return Ok(Err(format!("“{}” cannot be read: {reason}", text.trim()))),
+        Err(reason) => return Ok(Err(format!("Invalid position “{}”: {reason}", text.trim()))),
     };
     let time = match place {
         Place::Time(ms) => ms,
@@ -97,7 +98,7 @@ fn by_offset(spans: &Spans, place: Place) -> BTreeMap<i32, i64> {
     offsets.collect()
 }
 
-/// An offset of each partition, as addresses have them: `0-17_1-4`.
+/// Encodes one offset per partition for use in a URL: `0-17_1-4`.
 #[must_use]
 pub fn marks(offsets: impl IntoIterator<Item = (i32, i64)>) -> String {
     let mut text = String::new();
@@ -108,7 +109,7 @@ pub fn marks(offsets: impl IntoIterator<Item = (i32, i64)>) -> String {
     text
 }
 
-/// What [`marks`] has written; nothing where an address was changed by hand.
+/// Parses the output of [`marks`], skipping malformed entries.
 #[must_use]
 pub fn read_marks(text: &str) -> BTreeMap<i32, i64> {
     let marks = text.split('_').filter_map(|mark| {
@@ -118,8 +119,8 @@ pub fn read_marks(text: &str) -> BTreeMap<i32, i64> {
     marks.collect()
 }
 
-/// The part of `spans` that lies before or behind `marks`. A partition without a mark is newer than
-/// they are.
+/// The part of `spans` before or after `marks`. A partition without a mark counts as entirely
+/// newer.
 #[must_use]
 pub fn beyond(spans: &Spans, marks: &BTreeMap<i32, i64>, way: Way) -> Spans {
     let beyond = spans.iter().map(|(&partition, span)| {
@@ -168,7 +169,7 @@ mod tests {
             ("12", [12, 3]),
             ("-5", [15, 0]),
         ] {
-            let found = by_offset(&spans, place(text).expect("a place"));
+            let found = by_offset(&spans, place(text).expect("a position"));
             assert_eq!(found.into_values().collect::<Vec<_>>(), offsets, "{text}");
         }
     }

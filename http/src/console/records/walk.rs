@@ -1,5 +1,5 @@
-//! A page of records, the newest or the oldest first, over all partitions: each is read by a cursor
-//! of its own, and the one whose next record has its turn gives it.
+//! Builds a page of records across all partitions, newest or oldest first. Each partition has its
+//! own cursor, and their records are merged by timestamp.
 
 use super::Found;
 use super::cursor::{Cursor, Step, Way};
@@ -11,16 +11,17 @@ use std::ops::Range;
 use std::sync::Arc;
 use tidelog_client::{Admin, Error, Excerpt, Result};
 
-/// What came of each partition.
+/// The result of a read for each partition.
 pub type Read = Vec<(i32, Result<Excerpt>)>;
 
-/// A topic that can be read from any offset on.
+/// A topic that can be read from any offset.
 pub trait Log: Send + Sync {
-    /// Some records of partitions, each from an offset on: a batch at least.
+    /// Reads each partition from its offset. Returns at least one batch per partition that has
+    /// records there.
     fn read<'a>(&'a self, from: &'a [(i32, i64)], bytes_max: usize) -> BoxFuture<'a, Result<Read>>;
 }
 
-/// One in the cluster, as somebody may see it.
+/// A topic in the cluster, read with one user's permissions.
 pub struct OfTopic {
     pub admin: Arc<Admin>,
     pub name: String,
@@ -32,35 +33,36 @@ impl Log for OfTopic {
     }
 }
 
-/// Of one partition in one answer.
+/// Maximum bytes per partition and response.
 const READ_BYTES: usize = 256 << 10;
-/// After so much the page has what is there: records may have many megabytes each.
+/// Reading for a page stops after this many bytes, because a single record may have many megabytes.
 const PAGE_BYTES: usize = 32 << 20;
 
-/// Some records, and where they lie.
+/// A page of records and the offsets that it covers.
 #[derive(Debug)]
 pub struct Page<T> {
-    /// In the order of the way.
+    /// In the read direction.
     pub rows: Vec<T>,
-    /// The offsets of each partition that these rows are of.
+    /// The offset range that the rows cover in each partition.
     pub covered: Spans,
-    /// What cannot be read.
+    /// Partitions that could not be read.
     pub failed: Vec<(i32, Error)>,
 }
 
 struct Lane<T> {
     cursor: Cursor,
-    /// With time and offset.
+    /// Buffered rows, each with its timestamp and offset.
     ready: VecDeque<(i64, i64, T)>,
-    /// What the page has of it.
+    /// The offset range that the page covers so far.
     covered: Range<i64>,
     has_failed: bool,
 }
 
-/// The first `count` records within `spans`, each as `show` makes it. They are let go at once.
+/// The first `count` records within `spans`. `show` converts each to a row, after which the record
+/// is dropped.
 ///
 /// # Errors
-/// When nothing can be read at all.
+/// Fails if a read fails as a whole.
 pub async fn page<T>(
     log: &dyn Log,
     spans: &Spans,
@@ -160,7 +162,7 @@ impl<T> Lane<T> {
         Some(row)
     }
 
-    /// Nothing is between here and the cursor.
+    /// Extends the covered range to the cursor, because there are no records in between.
     fn cover_gap(&mut self, way: Way) {
         match way {
             Way::Back => self.covered.start = self.cursor.left().end,
@@ -181,11 +183,11 @@ mod tests {
     use super::*;
     use crate::console::records::model::Model;
 
-    /// Each record is at the time that its value says.
+    /// Each record's value is its timestamp.
     fn topic() -> BTreeMap<i32, Model> {
         let mut topic: BTreeMap<i32, Model> = (0..3).map(|p| (p, Model::default())).collect();
         for time in 0..300 {
-            // The last partition has little.
+            // The last partition has few records.
             let partition = if time % 50 == 0 { 2 } else { time % 2 };
             let model = topic.get_mut(&(partition as i32)).expect("a partition");
             model.skip(i64::from(time % 7 == 0));
