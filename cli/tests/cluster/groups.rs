@@ -1,4 +1,4 @@
-//! Consumer groups while their coordinators die, stop and come back.
+//! Consumer groups whose coordinators are killed, paused and restarted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,7 +20,7 @@ use super::RECOVERY_LIMIT;
 const OFFSETS: &str = "__consumer_offsets";
 const TOPIC: &str = "read-by-groups";
 
-/// Three brokers whose groups do not wait for more members at first.
+/// Starts three brokers without an initial rebalance delay.
 async fn start() -> Result<Cluster> {
     let delay = "group.initial.rebalance.delay.ms".to_owned();
     Cluster::start_with(ClusterOptions {
@@ -30,14 +30,17 @@ async fn start() -> Result<Cluster> {
     .await
 }
 
-/// Asks one of the brokers for the coordinator of a group, and that one to take an offset.
+/// Looks up a group's coordinator through one broker and commits an offset there, without retries.
 async fn commit_first(cluster: &Cluster, number: usize) -> Result<()> {
     let group = format!("first-{number}");
     let asked = &cluster.brokers[number % cluster.brokers.len()];
     let key = StrBytes::from_string(group.clone());
     let find = FindCoordinatorRequest::default().with_coordinator_keys(vec![key]);
     let found = Wire::connect(asked.kafka).await?.call(&find, 4).await?;
-    let found = found.coordinators.first().context("an answer")?;
+    let found = found
+        .coordinators
+        .first()
+        .context("a coordinator in the response")?;
     ensure!(found.error_code == 0, "FindCoordinator: {found:?}");
     let mut wire = Wire::connect(cluster.broker(found.node_id.0).kafka).await?;
     let refused = group::commit(&mut wire, &group, &Committer::nobody(), TOPIC, 7).await?;
@@ -49,7 +52,8 @@ async fn commit_first(cluster: &Cluster, number: usize) -> Result<()> {
 async fn the_internal_topic_is_made_once_and_closed_to_clients() -> Result<()> {
     let cluster = start().await?;
     topics::create(&cluster, TOPIC, 1, 3).await?;
-    // All brokers are asked at the same moment, and nobody has to ask again: not every client does.
+    // All brokers receive requests at the same time. None may need a retry, because not every
+    // client retries.
     let commits = (0..32).map(|number| commit_first(&cluster, number));
     try_join_all(commits).await?;
     let mut listed = 0;
@@ -99,7 +103,7 @@ async fn offsets_and_generations_outlive_their_coordinator() -> Result<()> {
             .await?
             .is_none()
     );
-    // Others are told at once that they have nothing to do with it.
+    // The other brokers immediately respond with `NOT_COORDINATOR`.
     for other in cluster.brokers.iter().filter(|b| b.id != first) {
         let mut wire = Wire::connect(other.kafka).await?;
         let said = group::heartbeat(&mut wire, group, &member).await?;
@@ -123,7 +127,7 @@ async fn offsets_and_generations_outlive_their_coordinator() -> Result<()> {
         ensure!(said.is_none(), "{said:?}");
         cluster.restart(coordinator).await?;
     }
-    // All at once: what is committed is on disk.
+    // Kill all brokers at once: committed offsets are on disk.
     for broker in &mut cluster.brokers {
         broker.kill()?;
     }
@@ -136,7 +140,8 @@ async fn offsets_and_generations_outlive_their_coordinator() -> Result<()> {
     Ok(())
 }
 
-/// The coordinator's log is compacted under it, and what the next one reads is what counts.
+/// The offsets log is compacted while its coordinator runs, and the next coordinator still loads
+/// the latest state.
 #[tokio::test(flavor = "multi_thread")]
 async fn offsets_outlive_the_compaction_of_their_log() -> Result<()> {
     const PARTITIONS: i32 = 50;
@@ -201,7 +206,7 @@ async fn offsets_outlive_the_compaction_of_their_log() -> Result<()> {
     Ok(())
 }
 
-/// A coordinator that was stopped and does not know yet that it has been replaced.
+/// A paused coordinator resumes without knowing that it has been replaced.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_coordinator_that_slept_tells_no_old_offset() -> Result<()> {
     let cluster = start().await?;
@@ -228,7 +233,8 @@ async fn a_coordinator_that_slept_tells_no_old_offset() -> Result<()> {
             Ok(None)
         })
         .await;
-        // Asked before it has woken: the first thing it reads.
+        // Send the request before the broker resumes, so that it is the first thing the broker
+        // reads.
         let ask = group::offsets(&mut to_old, group);
         let wake = async {
             tokio::task::yield_now().await;
@@ -244,7 +250,7 @@ async fn a_coordinator_that_slept_tells_no_old_offset() -> Result<()> {
     Ok(())
 }
 
-/// What all consumers of a group have seen and done, in the order in which they did.
+/// The records that the consumers of a group have read and committed.
 #[derive(Default)]
 struct Diary {
     seen: BTreeMap<i32, BTreeSet<i64>>,
@@ -263,7 +269,7 @@ fn page(diary: &Mutex<Diary>) -> MutexGuard<'_, Diary> {
     diary.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Reads and commits until told to stop; being dropped is its death.
+/// Reads and commits until `stop` is set. Dropping the future simulates a crash.
 async fn consume(
     bootstrap: String,
     group: String,
@@ -290,14 +296,15 @@ async fn consume(
             for record in records {
                 let (partition, offset) = (record.partition, record.offset);
                 if next.get(&partition) != Some(&offset) {
-                    // It begins, or begins again: where the last commit was, and with nothing left
-                    // out.
+                    // The consumer starts or restarts on this partition. It must neither go below
+                    // the last commit nor skip records.
                     let committed = diary.committed.get(&partition).copied().unwrap_or(0);
                     let unseen = diary.seen.get(&partition).and_then(|s| s.last());
                     let unseen = unseen.map_or(0, |last| last + 1);
                     if offset < committed || offset > unseen {
                         diary.wrong.push(format!(
-                            "{partition}: begins at {offset}, committed {committed}, unseen {unseen}"
+                            "{partition}: starts at {offset}, committed {committed}, first \
+                             unread offset {unseen}"
                         ));
                     }
                 }
@@ -307,8 +314,8 @@ async fn consume(
         }
         if consumer.commit().await.is_ok() {
             for (partition, next) in &next {
-                // A partition that it lost and got again begins at the last commit, and this one
-                // had nothing of it.
+                // A partition that was lost and reassigned restarts at the last commit, so this
+                // commit did not cover it.
                 if consumer.position(TOPIC, *partition).await == Some(*next) {
                     let mut diary = page(&diary);
                     let known = diary.committed.entry(*partition).or_insert(0);
@@ -349,7 +356,7 @@ async fn a_group_reads_everything_while_members_and_coordinators_die() -> Result
         .await
     };
     progress(STEP).await?;
-    // A member dies without a word; another comes.
+    // One member crashes and another joins.
     members.remove(0).abort();
     members.push(member());
     progress(STEP).await?;

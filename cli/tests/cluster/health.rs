@@ -1,5 +1,5 @@
-//! `/readyz`, `tidelog health` and `tidelog cluster status`: what they say of a cluster that cannot
-//! serve.
+//! What `/readyz`, `tidelog health` and `tidelog cluster status` report for a cluster that cannot
+//! serve requests.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -15,10 +15,10 @@ use tidelog_tests::{Cluster, dev, topics, wait};
 
 use super::RECOVERY_LIMIT;
 
-/// Within this a lost majority is told of; the manual says so, too.
+/// The documented time within which a lost majority is reported.
 const TOLD_WITHIN: Duration = Duration::from_secs(10);
 
-/// Whether a command succeeds, and what it prints to standard output and error.
+/// Runs a command and returns whether it succeeded, its standard output and its standard error.
 fn run(args: &[&str]) -> Result<(bool, String, String)> {
     let output = dev::run(args)?;
     let (out, err) = (output.stdout, output.stderr);
@@ -38,7 +38,7 @@ fn status(bootstrap: &str) -> Result<(bool, String, String)> {
     run(&["cluster", "status", "--bootstrap", bootstrap])
 }
 
-/// Which broker leads the metadata.
+/// The leader of the metadata Raft group.
 fn leader(bootstrap: &str) -> Result<BrokerId> {
     let args = ["cluster", "quorum", "--output", "json", "--bootstrap"];
     let (_, quorum, _) = run(&[&args[..], &[bootstrap]].concat())?;
@@ -55,7 +55,7 @@ async fn a_lost_majority_looks_lost_everywhere() -> Result<()> {
     let (well, _, said) = status(&bootstrap)?;
     ensure!(well && said.is_empty(), "{said}");
 
-    // The one that is left goes on taking itself for the leader.
+    // The surviving broker still considers itself the leader.
     let left = leader(&bootstrap)?;
     let dead: Vec<BrokerId> = (1..=3).filter(|id| *id != left).collect();
     for id in &dead {
@@ -77,7 +77,7 @@ async fn a_lost_majority_looks_lost_everywhere() -> Result<()> {
     ensure!(said.contains("orders-0"), "no partitions: {said}");
     ensure!(out.contains("controller  none"), "{out}");
 
-    // Two of three are enough, and nobody is to wait for the third.
+    // Two of three brokers are enough, and no check may wait for the third.
     cluster.start_one(dead[0])?;
     let wait = [
         "cluster",
@@ -101,7 +101,10 @@ async fn a_cluster_that_does_not_form_says_why() -> Result<()> {
     let (began, nobody) = (Instant::now(), format!("127.0.0.1:{base}"));
     let (well, _, said) = run(&["cluster", "status", "--wait", "1", "--bootstrap", &nobody])?;
     ensure!(!well && said.contains("no broker answered"), "{said}");
-    ensure!(began.elapsed() >= Duration::from_secs(1), "it did not wait");
+    ensure!(
+        began.elapsed() >= Duration::from_secs(1),
+        "the command did not wait"
+    );
     let seed = |id: BrokerId, n: u16| format!("{id}@127.0.0.1:{}", base + 100 + n);
     let lists = [
         [seed(1, 0), seed(2, 1)].join(","),
@@ -123,12 +126,19 @@ async fn a_cluster_that_does_not_form_says_why() -> Result<()> {
     })
     .await?;
     ensure!(body.contains("waits for broker 2\n"), "{body}");
-    // Clients are kept waiting for the first seconds.
-    wait::until("the status says it", RECOVERY_LIMIT, async || {
-        let (well, _, said) = status(&first.kafka.to_string())?;
-        ensure!(!well, "a cluster that is not there is well");
-        Ok(said.contains("seed.brokers differ").then_some(()))
-    })
+    // During the first seconds, client requests wait instead of failing.
+    wait::until(
+        "the status reports the reason",
+        RECOVERY_LIMIT,
+        async || {
+            let (well, _, said) = status(&first.kafka.to_string())?;
+            ensure!(
+                !well,
+                "a cluster that has not formed is reported as healthy"
+            );
+            Ok(said.contains("seed.brokers differ").then_some(()))
+        },
+    )
     .await
 }
 

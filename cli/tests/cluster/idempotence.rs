@@ -1,4 +1,4 @@
-//! What a partition remembers of its producers, through everything that happens to its replicas.
+//! A partition's producer state survives failovers, snapshots and restarts.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -21,9 +21,9 @@ use tokio::time::Instant;
 use super::RECOVERY_LIMIT;
 
 const BATCHES: i32 = 7;
-/// How long a leader waits for a majority before it refuses what it has taken.
+/// How long a leader waits for a majority before it fails the batches it has accepted.
 const MAJORITY_LIMIT: Duration = Duration::from_millis(400);
-/// More than leaders keep for a follower.
+/// More than a leader retains for a lagging follower.
 const AWAY_BYTES: u64 = 32 << 20;
 
 async fn producer_id(cluster: &Cluster) -> Result<i64> {
@@ -36,10 +36,10 @@ async fn producer_id(cluster: &Cluster) -> Result<i64> {
     Ok(given.producer_id.0)
 }
 
-/// Sends the batch of that number to the partition's leader until it has an answer that lasts.
+/// Sends batch `number` to the partition's leader, retrying transient errors.
 async fn send(cluster: &Cluster, topic: &str, id: i64, number: i32) -> Result<Produced> {
     let batch = Batch::of(&[b"x", b"y"]).by(id, 0, 2 * number).encode();
-    wait::until("a produce answer", RECOVERY_LIMIT, async || {
+    wait::until("a Produce response", RECOVERY_LIMIT, async || {
         let leader = topics::leader_of(cluster, topic, 0).await?;
         let mut wire = Wire::connect(cluster.broker(leader).kafka).await?;
         let told = produce(&mut wire, topic, 0, batch.clone()).await?;
@@ -53,7 +53,8 @@ async fn send(cluster: &Cluster, topic: &str, id: i64, number: i32) -> Result<Pr
     .await
 }
 
-/// The last five batches get their offsets again, older ones are out of order; nothing is written.
+/// Resends all batches. The last five return their original offsets, older ones are out of order,
+/// and nothing is appended.
 async fn repetitions_are_known(cluster: &Cluster, topic: &str, id: i64) -> Result<()> {
     for number in 0..BATCHES {
         let told = send(cluster, topic, id, number).await?;
@@ -70,7 +71,7 @@ async fn repetitions_are_known(cluster: &Cluster, topic: &str, id: i64) -> Resul
     Ok(())
 }
 
-/// Waits until a broker leads the partition, as it does where it is preferred and has caught up.
+/// Waits until `broker` leads the partition, as a preferred leader does once it has caught up.
 async fn led_by(cluster: &Cluster, topic: &str, broker: BrokerId) -> Result<()> {
     wait::until("the preferred leader", RECOVERY_LIMIT, async || {
         let leader = topics::leader_of(cluster, topic, 0).await?;
@@ -79,9 +80,8 @@ async fn led_by(cluster: &Cluster, topic: &str, broker: BrokerId) -> Result<()> 
     .await
 }
 
-/// Redpanda #5356 and #3039: a repetition is known by every leader there may be: one that was
-/// elected, one that has copied the log after the batches had been evicted, and one that has only
-/// its disk.
+/// Redpanda #5356 and #3039: every possible leader detects duplicates, whether it was elected after
+/// a failover, received a snapshot after the batches were deleted, or recovered from its disk.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_repetition_gets_its_offset_whatever_has_happened_to_the_replicas() -> Result<()> {
     let mut cluster = Cluster::start().await?;
@@ -100,7 +100,7 @@ async fn a_repetition_gets_its_offset_whatever_has_happened_to_the_replicas() ->
     cluster.broker_mut(preferred).kill()?;
     repetitions_are_known(&cluster, topic, id).await?;
 
-    // The records are gone, and so is the Raft log behind them.
+    // Delete the records. The Raft log that held them is purged too.
     let leader = topics::leader_of(&cluster, topic, 0).await?;
     let at = cluster.broker(leader).kafka;
     bulk::write(at, topic, 0, AWAY_BYTES, 0, &mut History::default()).await?;
@@ -112,14 +112,17 @@ async fn a_repetition_gets_its_offset_whatever_has_happened_to_the_replicas() ->
     ensure!(start[&place] > i64::from(2 * BATCHES), "{start:?}");
     repetitions_are_known(&cluster, topic, id).await?;
 
-    // A leader that has them from others only.
+    // A leader whose producer state came only from a snapshot.
     cluster.restart(preferred).await?;
     led_by(&cluster, topic, preferred).await?;
     let log = fs::read_to_string(&cluster.broker(preferred).log_path)?;
-    ensure!(log.contains("copying from peers"), "it needed no snapshot");
+    ensure!(
+        log.contains("copying from peers"),
+        "the broker caught up without a snapshot"
+    );
     repetitions_are_known(&cluster, topic, id).await?;
 
-    // And everybody from their disks.
+    // All brokers recover from their disks.
     for broker in 1..=3 {
         cluster.broker_mut(broker).kill()?;
     }
@@ -130,8 +133,8 @@ async fn a_repetition_gets_its_offset_whatever_has_happened_to_the_replicas() ->
     Ok(())
 }
 
-/// `producer.id.expiration.ms`: replicas forget the same producers, so an heir of the leader does
-/// not know them.
+/// `producer.id.expiration.ms`: all replicas expire the same producers, so the next leader does not
+/// know them either.
 #[tokio::test(flavor = "multi_thread")]
 async fn silent_producers_are_forgotten_by_all_replicas() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
@@ -149,21 +152,24 @@ async fn silent_producers_are_forgotten_by_all_replicas() -> Result<()> {
         let producers = admin.describe_producers(&place).await?;
         Ok(producers.iter().any(|p| p.producer_id == id))
     };
-    ensure!(known(&cluster).await?, "forgotten at once");
-    wait::until("the producer to be forgotten", RECOVERY_LIMIT, async || {
+    ensure!(known(&cluster).await?, "the producer expired immediately");
+    wait::until("the producer to expire", RECOVERY_LIMIT, async || {
         Ok((!known(&cluster).await?).then_some(()))
     })
     .await?;
     let leader = topics::leader_of(&cluster, topic, 0).await?;
     cluster.broker_mut(leader).kill()?;
-    // A gap in its numbers would be refused if it were known.
+    // A sequence gap would be rejected if the producer were still known.
     let told = send(&cluster, topic, id, 5).await?;
     ensure!((told.error_code, told.base_offset) == (0, 2), "{told:?}");
-    known(&cluster).await?.then_some(()).context("it is back")
+    known(&cluster)
+        .await?
+        .then_some(())
+        .context("the producer is not known after its new batch")
 }
 
-/// A producer that pipelines has its second batch on the way while the first one is refused. The
-/// partition does not know the producer yet, and would take the second one for the first.
+/// A pipelining producer has its second batch in flight when the first is rejected. The partition
+/// does not know the producer yet, and must not accept the second batch as its first.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_batch_does_not_overtake_one_that_was_refused() -> Result<()> {
     let mut cluster = Cluster::start().await?;
@@ -212,7 +218,8 @@ async fn a_batch_does_not_overtake_one_that_was_refused() -> Result<()> {
     Ok(())
 }
 
-/// Whoever is named as leader takes batches at once, so that a producer's first one is not refused.
+/// A broker that is reported as leader accepts batches immediately, so a producer's first batch is
+/// not rejected.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_takes_batches_as_soon_as_it_is_named() -> Result<()> {
     const TOPICS: usize = 20;
@@ -231,8 +238,8 @@ async fn a_leader_takes_batches_as_soon_as_it_is_named() -> Result<()> {
     Ok(())
 }
 
-/// Writes to each partition of a topic as soon as the broker says that it leads it, until all have
-/// leaders.
+/// Writes to each partition of a topic as soon as the broker reports itself as its leader, until
+/// all partitions have leaders.
 async fn write_when_named(
     cluster: &Cluster,
     broker: BrokerId,
@@ -257,7 +264,7 @@ async fn write_when_named(
         let batch = Batch::of(&[b"x"]).encode();
         let asked_at = Instant::now();
         for (partition, told) in produce_to(&mut wire, topic, &led, &batch).await? {
-            // A machine under load may take longer than that to show it a majority.
+            // On a loaded machine, the leader may need longer than this to reach a majority.
             let refused = told.error_code == ResponseError::NotLeaderOrFollower.code();
             if refused && asked_at.elapsed() >= MAJORITY_LIMIT {
                 left.insert(partition);

@@ -1,4 +1,4 @@
-//! A replica counts as in sync only when it has caught up, whichever broker is asked.
+//! Every broker reports a replica as in sync only after the replica has caught up.
 
 use anyhow::{Context, Result, ensure};
 use std::collections::BTreeSet;
@@ -61,8 +61,8 @@ fn toggle_corruption(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Broker 3 misses a few large entries, and cannot copy them while both sources are corrupt.
-/// Broker 4 has no replica.
+/// Broker 3 misses a few large entries and cannot fetch them while both sources are corrupt. Broker
+/// 4 has no replica.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restarted_broker_is_not_in_sync_or_ready_until_it_has_caught_up() -> Result<()> {
     let options = ClusterOptions {
@@ -97,10 +97,14 @@ async fn a_restarted_broker_is_not_in_sync_or_ready_until_it_has_caught_up() -> 
 
     cluster.start_one(3)?;
     let (http, reason) = (cluster.broker(3).http, "catching up: 1 (lagging-0)");
-    wait::until("broker 3 says that it lags", RECOVERY_LIMIT, async || {
-        let (status, body) = http_get(http, "/readyz").await?;
-        Ok((status == 503 && body.contains(reason)).then_some(()))
-    })
+    wait::until(
+        "broker 3 reports that it lags",
+        RECOVERY_LIMIT,
+        async || {
+            let (status, body) = http_get(http, "/readyz").await?;
+            Ok((status == 503 && body.contains(reason)).then_some(()))
+        },
+    )
     .await?;
     until_all_report(&cluster, &[1, 2]).await?;
     until_under_replicated(&cluster, 1).await?;

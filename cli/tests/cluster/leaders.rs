@@ -1,4 +1,4 @@
-//! Leadership goes where it is asked to go.
+//! Preferred leader elections and the leaders that brokers report.
 
 use anyhow::{Context, Result, ensure};
 use kafka_protocol::error::ResponseError;
@@ -15,7 +15,8 @@ use super::{RECOVERY_LIMIT, judge};
 const TOPIC: &str = "preferred";
 const PARTITIONS: i32 = 6;
 
-/// Kafka's error code for each partition, by partition; `partitions` none: of all there are.
+/// Requests a preferred leader election and returns each partition's error code. `None` selects all
+/// partitions.
 async fn elect(
     cluster: &Cluster,
     asked: BrokerId,
@@ -38,8 +39,8 @@ async fn elect(
         .collect())
 }
 
-/// A broker that was away leads nothing when nobody asks (`auto.leader.rebalance.enable=false`),
-/// and what it is preferred for when somebody does, under load, whichever broker is asked.
+/// With `auto.leader.rebalance.enable=false`, a restarted broker regains its preferred partitions
+/// only after an ElectLeaders request. This works under load and through any broker.
 #[tokio::test(flavor = "multi_thread")]
 async fn preferred_leaders_are_elected_when_asked_for() -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions {
@@ -57,7 +58,8 @@ async fn preferred_leaders_are_elected_when_asked_for() -> Result<()> {
     let asked = 1 + away % 3;
     cluster.broker_mut(away).kill()?;
     load.progress(300, RECOVERY_LIMIT).await?;
-    // Back before others are elected it would rightly be elected itself.
+    // If the broker returned before other leaders were elected, it could legitimately win the
+    // elections.
     wait::until("other leaders", RECOVERY_LIMIT, async || {
         let led = topics::leaders(&cluster, asked, TOPIC).await?;
         let others = led.values().filter(|leader| **leader != away);
@@ -65,11 +67,15 @@ async fn preferred_leaders_are_elected_when_asked_for() -> Result<()> {
     })
     .await?;
 
-    let refused = wait::until("a refusal", RECOVERY_LIMIT, async || {
-        let codes = elect(&cluster, asked, Some(vec![0])).await?;
-        let refused = ResponseError::PreferredLeaderNotAvailable.code();
-        Ok((codes == [refused]).then_some(()))
-    });
+    let refused = wait::until(
+        "PREFERRED_LEADER_NOT_AVAILABLE",
+        RECOVERY_LIMIT,
+        async || {
+            let codes = elect(&cluster, asked, Some(vec![0])).await?;
+            let refused = ResponseError::PreferredLeaderNotAvailable.code();
+            Ok((codes == [refused]).then_some(()))
+        },
+    );
     refused.await?;
 
     cluster.restart(away).await?;
@@ -78,8 +84,12 @@ async fn preferred_leaders_are_elected_when_asked_for() -> Result<()> {
         .await?
         .into_values()
         .collect();
-    // One may have come back because a busy machine made its leader look dead; not all of them.
-    ensure!(led != preferred, "nobody asked for {led:?}");
+    // On a busy machine, a leader that is suspected dead may lose a partition to the preferred
+    // broker, but not all partitions.
+    ensure!(
+        led != preferred,
+        "leadership returned without an election request: {led:?}"
+    );
     wait::until("elections", RECOVERY_LIMIT, async || {
         let codes = elect(&cluster, asked, None).await?;
         Ok(codes.iter().all(|code| *code == 0).then_some(()))
@@ -94,14 +104,18 @@ async fn preferred_leaders_are_elected_when_asked_for() -> Result<()> {
         "{led:?} lead, {preferred:?} are preferred"
     );
     ensure!(led.contains(&away));
-    // Each leader tells every broker of itself.
-    wait::until("the word of it", RECOVERY_LIMIT, async || {
-        let known = topics::leaders(&cluster, away, TOPIC).await?;
-        Ok(known
-            .into_values()
-            .eq(preferred.iter().copied())
-            .then_some(()))
-    })
+    // Each leader announces itself to every broker.
+    wait::until(
+        "the restarted broker knows the new leaders",
+        RECOVERY_LIMIT,
+        async || {
+            let known = topics::leaders(&cluster, away, TOPIC).await?;
+            Ok(known
+                .into_values()
+                .eq(preferred.iter().copied())
+                .then_some(()))
+        },
+    )
     .await?;
     let codes = elect(&cluster, away, Some((0..PARTITIONS).collect())).await?;
     ensure!(codes == vec![ResponseError::ElectionNotNeeded.code(); PARTITIONS as usize]);
@@ -124,11 +138,12 @@ async fn preferred_of(cluster: &Cluster, broker: BrokerId) -> Result<Vec<i32>> {
         .collect())
 }
 
-/// Or clients would go back and forth between it and its successor, by whom they ask.
+/// Otherwise clients would alternate between the old leader and its successor, depending on which
+/// broker they query.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_was_started_again_is_not_named_until_it_is_elected() -> Result<()> {
     let mut cluster = Cluster::start().await?;
-    // Without one of its two replicas it has no leader, and the cluster goes on.
+    // Without one of its two replicas the partition has no leader, while the cluster keeps running.
     topics::create(&cluster, TOPIC, 1, 2).await?;
     let described = topics::metadata(&cluster, 1, TOPIC).await?;
     let replicas = &described.topics[0].partitions[0].replica_nodes;

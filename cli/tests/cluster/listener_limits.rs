@@ -19,8 +19,8 @@ use super::RECOVERY_LIMIT;
 const DESCRIPTORS: u64 = 1024;
 const CONNECTIONS: usize = 1050;
 
-/// Limits the broker's file descriptors, and opens more connections than that to one of its ports.
-/// They take turns to send one of `beginnings`, and then stay silent.
+/// Limits the broker's file descriptors and opens more connections than that to one of its ports.
+/// Each connection sends one of `prefixes`, in rotation, and then stalls.
 async fn flood(broker: &Broker, port: SocketAddr, beginnings: &[&[u8]]) -> Result<Vec<TcpStream>> {
     let mut own = getrlimit(Resource::Nofile);
     own.current = own.maximum;
@@ -36,7 +36,7 @@ async fn flood(broker: &Broker, port: SocketAddr, beginnings: &[&[u8]]) -> Resul
     let mut streams = Vec::new();
     for beginning in beginnings.iter().cycle().take(CONNECTIONS) {
         let mut stream = TcpStream::connect(port).await?;
-        // The broker may have closed it already.
+        // The broker may have closed the connection already.
         let _ = stream.write_all(beginning).await;
         streams.push(stream);
     }

@@ -1,4 +1,5 @@
-//! Several listeners: whoever comes in by one is told its addresses only, whatever it asks.
+//! With several listeners, every response contains only the addresses of the listener that the
+//! client connected to.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -22,8 +23,8 @@ const TOPIC: &str = "by-listener";
 /// Addresses by broker.
 pub(super) type Addresses = BTreeMap<BrokerId, SocketAddr>;
 
-/// Gives the broker a further listener, EXTERNAL, at its next start: at another address of this
-/// machine, and at a port that is another broker's here. The one it has is called `first` then.
+/// Adds an EXTERNAL listener at the broker's next start, on another loopback address and on a port
+/// that another broker uses on 127.0.0.1. The existing listener is renamed to `first`.
 pub(super) fn add_listener(broker: &Broker, first: &str, port: u16) -> Result<SocketAddr> {
     let external = SocketAddr::from(([127, 0, 0, 2], port));
     let file = fs::read_to_string(&broker.config_path)?;
@@ -44,7 +45,8 @@ fn address(host: &StrBytes, port: i32) -> Result<SocketAddr> {
     address.parse().with_context(|| address.clone())
 }
 
-/// Every address that a broker tells a client that came in at `at`.
+/// The broker addresses that Metadata and DescribeCluster return to a client that connects to
+/// `endpoint`.
 async fn told(at: SocketAddr) -> Result<Vec<Addresses>> {
     let mut wire = Wire::connect(at).await?;
     let metadata = wire.call(&MetadataRequest::default(), 12).await?;
@@ -60,10 +62,10 @@ async fn told(at: SocketAddr) -> Result<Vec<Addresses>> {
     Ok(all)
 }
 
-/// Waits until clients that come in at `at` are told of exactly these brokers.
+/// Waits until the listener at `endpoint` advertises exactly these brokers.
 pub(super) async fn is_told(at: SocketAddr, expected: &Addresses) -> Result<()> {
     wait::until(
-        &format!("{at} to tell {expected:?}"),
+        &format!("{at} advertises {expected:?}"),
         RECOVERY_LIMIT,
         async || {
             let told = told(at).await?;
@@ -73,7 +75,7 @@ pub(super) async fn is_told(at: SocketAddr, expected: &Addresses) -> Result<()> 
     .await
 }
 
-/// Each of these brokers names all of them.
+/// Waits until each of these brokers advertises all of them.
 async fn all_are_told(expected: &Addresses) -> Result<()> {
     for at in expected.values() {
         is_told(*at, expected).await?;
@@ -99,7 +101,7 @@ async fn coordinator_is_among(expected: &Addresses) -> Result<()> {
     .await
 }
 
-/// A broker that does not lead says who does, and where.
+/// A broker that is not the leader returns the leader's ID and address.
 async fn leader_is_among(cluster: &Cluster, expected: &Addresses) -> Result<()> {
     let records = batch([bytes::Bytes::from_static(b"to the wrong one")])?;
     let request = request(TOPIC, 0, records);
@@ -161,7 +163,8 @@ async fn clients_are_told_the_addresses_of_their_own_listener() -> Result<()> {
     Ok(())
 }
 
-/// With a listener that the others do not have, a broker leads nothing that its clients could find.
+/// On a listener that the other brokers lack, clients cannot reach the partitions that those
+/// brokers lead.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_without_the_listener_is_none_to_its_clients() -> Result<()> {
     let mut cluster = Cluster::start().await?;
@@ -175,22 +178,26 @@ async fn a_broker_without_the_listener_is_none_to_its_clients() -> Result<()> {
     let no_listener = ResponseError::ListenerNotFound.code();
     let no_leader = ResponseError::LeaderNotAvailable.code();
     for (version, expected) in [(5, no_leader), (6, no_listener)] {
-        wait::until("leaders elsewhere", RECOVERY_LIMIT, async || {
-            let mut wire = Wire::connect(external).await?;
-            let request = MetadataRequest::default().with_topics(None);
-            let answer = wire.call(&request, version).await?;
-            let partitions = answer.topics.iter().flat_map(|t| &t.partitions);
-            let elsewhere: Vec<_> = partitions.filter(|p| p.leader_id.0 != 1).collect();
-            let is_told = |code: i16| elsewhere.iter().all(|p| p.error_code == code);
-            let is_led = answer.controller_id.0 == 1;
-            Ok((is_led && !elsewhere.is_empty() && is_told(expected)).then_some(()))
-        })
+        wait::until(
+            "errors for partitions led by other brokers",
+            RECOVERY_LIMIT,
+            async || {
+                let mut wire = Wire::connect(external).await?;
+                let request = MetadataRequest::default().with_topics(None);
+                let answer = wire.call(&request, version).await?;
+                let partitions = answer.topics.iter().flat_map(|t| &t.partitions);
+                let elsewhere: Vec<_> = partitions.filter(|p| p.leader_id.0 != 1).collect();
+                let is_told = |code: i16| elsewhere.iter().all(|p| p.error_code == code);
+                let is_led = answer.controller_id.0 == 1;
+                Ok((is_led && !elsewhere.is_empty() && is_told(expected)).then_some(()))
+            },
+        )
         .await?;
     }
     Ok(())
 }
 
-/// What does not make sense is told with the remedy.
+/// Invalid listener settings are reported with a remedy.
 #[test]
 fn listeners_that_cannot_be_served_keep_a_broker_from_starting() -> Result<()> {
     for (set, expected) in [

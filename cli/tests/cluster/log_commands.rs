@@ -1,4 +1,5 @@
-//! `tidelog log` on the folder of a broker: beside it, after it, and after damage.
+//! Tests `tidelog log` on a broker's data directory: after a kill, after a shutdown and after
+//! corruption.
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
@@ -46,7 +47,7 @@ async fn a_folder_is_listed_dumped_and_verified() -> Result<()> {
     let data = cluster.broker(1).data_dir.clone();
     let folder = data.join("partitions").join(format!("{topic}-0"));
 
-    // A kill keeps what was acknowledged, in the segment or in the journal.
+    // After a kill, every acknowledged record is in the segment or in the journal.
     let report = json(&["log", "verify", path(&data)?])?;
     let report = report.first().context("no report")?;
     ensure!(report["damaged"] == 0, "{report}");
@@ -79,7 +80,7 @@ async fn a_folder_is_listed_dumped_and_verified() -> Result<()> {
 
     damage(&folder.join("00000000000000000000.log"), batches[0])?;
     let output = run(&["log", "verify", path(&folder)?])?;
-    ensure!(!output.status.success(), "damage was not noticed");
+    ensure!(!output.status.success(), "the corruption was not detected");
     let report = lines(&output)?.pop().context("no report")?;
     let finding = &report["findings"][0];
     ensure!(
@@ -92,7 +93,7 @@ async fn a_folder_is_listed_dumped_and_verified() -> Result<()> {
     Ok(())
 }
 
-/// Each record with the header `part`, in one transaction that is then aborted.
+/// Writes records with a `part` header in one transaction and aborts it.
 async fn abort(bootstrap: &str, topic: &str, records: usize) -> Result<()> {
     let config = ProducerConfig::default().with_transactional_id(topic);
     let producer = Producer::new(client(bootstrap), config).await?;
@@ -125,7 +126,7 @@ async fn headers_and_aborted_transactions_are_dumped() -> Result<()> {
     };
     admin.create_topic(&new, false).await?;
     abort(&bootstrap, "inspected", 3).await?;
-    // The segment with the marker is closed by what follows.
+    // The next transaction rolls the segment that contains the abort marker.
     abort(&bootstrap, "inspected", 300).await?;
     cluster.broker_mut(1).stop().await?;
     let folder = cluster.broker(1).data_dir.join("partitions/inspected-0");
@@ -155,14 +156,17 @@ async fn headers_and_aborted_transactions_are_dumped() -> Result<()> {
     ensure!(report[0]["damaged"] == 0, "{report:?}");
     std::fs::write(&index, [0; 33])?;
     let output = run(&["log", "verify", path(&folder)?])?;
-    ensure!(!output.status.success(), "a cut index was not noticed");
+    ensure!(
+        !output.status.success(),
+        "the truncated index was not detected"
+    );
     let report = lines(&output)?.pop().context("a report")?;
     let place = report["findings"][0]["place"].as_str().context("a place")?;
     ensure!(place.ends_with(".txnindex"), "{report}");
     Ok(())
 }
 
-/// Changes a byte in the middle of a batch.
+/// Corrupts a byte in the middle of a batch.
 fn damage(segment: &Path, batch: &Value) -> Result<()> {
     let mut bytes = std::fs::read(segment)?;
     let at = batch["bytes"].as_u64().context("bytes")? / 2;

@@ -1,4 +1,4 @@
-//! Text from clients stays text in logs and in the audit trail.
+//! Client-supplied text is escaped in the broker log and in the audit log.
 
 use std::fs;
 
@@ -42,7 +42,7 @@ async fn a_topic_name_cannot_forge_a_log_line() -> Result<()> {
     .await?;
     ensure!(!log.lines().any(|line| line.starts_with(FORGED)), "{log}");
     ensure!(!log.contains(['\r', '\u{1b}', '\u{2028}']), "{log:?}");
-    // The audit event is still JSON, and has the name exactly.
+    // The audit event is still valid JSON and contains the exact name.
     let (_, event) = log.split_once("security::audit: ").context("an event")?;
     let event: Value = serde_json::from_str(event.lines().next().context("a line")?)?;
     ensure!(event["name"] == name, "{event}");

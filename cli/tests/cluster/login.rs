@@ -1,4 +1,4 @@
-//! Listeners with a login, from the first user on: who gets in, who does not, and for how long.
+//! SASL listeners: the bootstrap user, successful and failed authentication, and session lifetimes.
 
 use std::fs;
 use std::net::{SocketAddr, TcpListener};
@@ -20,23 +20,23 @@ use super::RECOVERY_LIMIT;
 
 const ANN: &[u8] = b"\0ann\0secret";
 const METADATA_VERSION: i16 = 9;
-/// How long a login holds at the listener SHORT. Only the steps of a renewal are allowed later, so
-/// tests rely on no other request arriving in time.
+/// The session lifetime on the SHORT listener. Only reauthentication requests are allowed after it,
+/// so tests must not rely on any other request arriving in time.
 const SHORT_MS: i64 = 1500;
-/// A login at the listener LONG can be renewed, and does not end during a test.
+/// A session on the LONG listener can be renewed, and does not expire during a test.
 const LONG_MS: i64 = 3_600_000;
 
 fn free_address() -> Result<SocketAddr> {
     Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?)
 }
 
-/// A broker that was open to everybody, and has got listeners with a login beside.
+/// A broker that started unsecured and has had SASL listeners added.
 struct Doors {
     cluster: Cluster,
     login: SocketAddr,
     short: SocketAddr,
     long: SocketAddr,
-    /// Closes silent connections soon.
+    /// A listener with a short idle timeout.
     impatient: SocketAddr,
 }
 
@@ -123,7 +123,10 @@ async fn who_proves_to_be_a_user_gets_in_and_nobody_else() -> Result<()> {
         let nobody = doors.enter(nobody).await.err();
         let told = [wrong, nobody].map(|e| e.map(|e| e.to_string()).unwrap_or_default());
         ensure!(told[0].contains("uthentication failed"), "{told:?}");
-        ensure!(told[0] == told[1], "users can be guessed: {told:?}");
+        ensure!(
+            told[0] == told[1],
+            "the errors reveal which users exist: {told:?}"
+        );
     }
 
     let root = Admin::new(ClientConfig::new(&doors.cluster.bootstrap())).await?;
@@ -137,14 +140,18 @@ async fn who_proves_to_be_a_user_gets_in_and_nobody_else() -> Result<()> {
         nobody_renews_a_login_as_somebody_else(doors.long),
     )?;
 
-    // A password that is taken while it is refused: the client is to try again.
+    // If the password becomes valid while its rejection is being delayed, the client must be able
+    // to retry.
     root.set_password("eve", "old", credential).await?;
     let mut early = Wire::connect(doors.long).await?;
     shake_hands(&mut early, "PLAIN", 1).await?;
     let next = root.set_password("eve", "next", credential);
     let (told, set) = tokio::join!(prove(&mut early, b"\0eve\0next"), next);
     set?;
-    ensure!(!told.is_ok_and(|told| told.error_code != 0), "refused");
+    ensure!(
+        !told.is_ok_and(|told| told.error_code != 0),
+        "authentication was rejected although the password had become valid"
+    );
 
     // A removed user cannot authenticate again.
     doors.enter(bob()).await?;
@@ -163,13 +170,16 @@ async fn who_proves_to_be_a_user_gets_in_and_nobody_else() -> Result<()> {
 }
 
 async fn what_is_no_login_is_refused(doors: &Doors) -> Result<()> {
-    // A login that stops half way holds up nobody, and not for long.
+    // A client that stalls during authentication blocks no other client and is soon disconnected.
     let mut half = Wire::connect(doors.impatient).await?;
-    // On a busy machine the connection may be closed before this is answered.
+    // On a busy machine the connection may be closed before the response is sent.
     let _ = shake_hands(&mut half, "PLAIN", 1).await;
 
     let mut too_soon = Wire::connect(doors.login).await?;
-    ensure!(ask(&mut too_soon).await.is_err(), "no login");
+    ensure!(
+        ask(&mut too_soon).await.is_err(),
+        "a request succeeded without authentication"
+    );
     let mut encrypted = Wire::connect(doors.login).await?;
     encrypted.send_bytes(&[0x16, 3, 1, 2, 0, 1, 0, 1]).await?;
     ensure!(encrypted.receive_frame().await?.is_none());
@@ -182,7 +192,8 @@ async fn what_is_no_login_is_refused(doors: &Doors) -> Result<()> {
     ensure!(code == ResponseError::IllegalSaslState.code());
     ensure!(out_of_turn.receive_frame().await?.is_none());
 
-    // After version 0 there are no headers, and a refusal is a closed connection.
+    // After a version 0 handshake, SASL messages have no headers and a failure closes the
+    // connection.
     for (message, gets_in) in [(ANN, true), (b"\0ann\0wrong", false)] {
         let mut bare = Wire::connect(doors.login).await?;
         ensure!(shake_hands(&mut bare, "PLAIN", 0).await? == 0);
@@ -195,9 +206,9 @@ async fn what_is_no_login_is_refused(doors: &Doors) -> Result<()> {
     Ok(())
 }
 
-/// Which is possible once a login is a second old.
+/// Starts a reauthentication, which the broker allows once a session is a second old.
 async fn begin_to_renew(wire: &mut Wire, mechanism: &'static str) -> Result<()> {
-    wait::until("a renewal", RECOVERY_LIMIT, async || {
+    wait::until("a reauthentication", RECOVERY_LIMIT, async || {
         Ok((shake_hands(wire, mechanism, 1).await? == 0).then_some(()))
     })
     .await
@@ -210,14 +221,15 @@ async fn a_login_ends_unless_it_is_renewed(short: SocketAddr) -> Result<()> {
     ensure!(proven.error_code == 0 && proven.session_lifetime_ms == SHORT_MS);
     begin_to_renew(&mut wire, "PLAIN").await?;
     ensure!(prove(&mut wire, ANN).await?.session_lifetime_ms == SHORT_MS);
-    wait::until("the end of the login", RECOVERY_LIMIT, async || {
+    wait::until("the session expires", RECOVERY_LIMIT, async || {
         Ok(ask(&mut wire).await.is_err().then_some(()))
     })
     .await?;
 
-    // A request sent right behind the last message of a late renewal waits for it. On a busy
-    // machine the renewed login may end before that request is read, so the attempt is repeated.
-    wait::until("a late renewal", RECOVERY_LIMIT, async || {
+    // A request pipelined behind the last message of a late reauthentication waits for it. On a
+    // busy machine the renewed session may expire before that request is read, so the attempt is
+    // repeated.
+    wait::until("a late reauthentication", RECOVERY_LIMIT, async || {
         renew_late(short).await.map(Some)
     })
     .await
@@ -250,7 +262,7 @@ async fn a_renewed_login_goes_on(long: SocketAddr) -> Result<()> {
     begin_to_renew(&mut wire, "PLAIN").await?;
     ensure!(
         began.elapsed() >= Duration::from_secs(1),
-        "renewed too soon"
+        "reauthenticated too soon"
     );
     ensure!(prove(&mut wire, ANN).await?.session_lifetime_ms == LONG_MS);
     ask(&mut wire).await
@@ -267,7 +279,7 @@ async fn nobody_renews_a_login_as_somebody_else(long: SocketAddr) -> Result<()> 
     Ok(())
 }
 
-/// Nobody could ever get in.
+/// Otherwise no client could ever authenticate.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_cluster_with_a_login_wants_a_first_user() -> Result<()> {
     let only_logins = (
@@ -280,7 +292,7 @@ async fn a_new_cluster_with_a_login_wants_a_first_user() -> Result<()> {
         ..Default::default()
     };
     let refused = Cluster::start_with(options).await.err();
-    let told = refused.context("it has started")?;
+    let told = refused.context("the broker started")?;
     ensure!(
         format!("{told:#}").contains("set first.user to"),
         "{told:#}"

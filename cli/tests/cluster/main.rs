@@ -1,4 +1,5 @@
-//! Whole-cluster tests: processes, sockets, kills. One binary, so that it links once.
+//! Cluster tests with real processes, sockets and kills. They share one binary, so that it is
+//! linked only once.
 
 mod access_commands;
 mod backup;
@@ -93,10 +94,11 @@ use anyhow::{Result, ensure};
 use tidelog_jepsen::{History, check};
 use tidelog_tests::{Cluster, read};
 
-/// Long enough for any recovery on a busy machine; a test that needs it all has found something.
+/// Long enough for any recovery on a busy machine. A test that reaches this timeout has found a
+/// bug.
 const RECOVERY_LIMIT: Duration = Duration::from_secs(60);
 
-/// Reads the topic from every broker and judges the whole history.
+/// Reads the topic from every broker and checks the whole history.
 async fn judge(
     cluster: &Cluster,
     topic: &str,

@@ -1,4 +1,5 @@
-//! `tidelog broker maintenance`: leadership leaves a broker, stays away, and comes back.
+//! `tidelog broker maintenance` moves leadership off a broker and keeps it off until maintenance
+//! ends.
 
 use anyhow::{Result, ensure};
 use kafka_protocol::error::ResponseError;
@@ -18,7 +19,7 @@ use super::{RECOVERY_LIMIT, judge};
 const TOPIC: &str = "orders";
 const PARTITIONS: i32 = 9;
 
-/// Who is in maintenance, as `broker list` shows it.
+/// The brokers in maintenance, according to `broker list`.
 fn in_maintenance(cluster: &Cluster) -> Result<Vec<i64>> {
     let listed = cluster.command(&["broker", "list", "--output", "json"])?;
     let brokers = listed.lines().map(serde_json::from_str::<Value>);
@@ -32,7 +33,8 @@ async fn led_by(cluster: &Cluster, asked: BrokerId, id: BrokerId) -> Result<usiz
     Ok(leaders.into_values().filter(|leader| *leader == id).count())
 }
 
-/// At least what it is preferred for: it may stand in for one in maintenance as well.
+/// Waits until the broker leads at least its preferred share. It may also lead partitions for a
+/// broker in maintenance.
 async fn leads_again(cluster: &Cluster, id: BrokerId) -> Result<()> {
     wait::until("leadership to come back", RECOVERY_LIMIT, async || {
         let led = led_by(cluster, id, id).await?;
@@ -57,7 +59,8 @@ async fn a_broker_in_maintenance_leads_nothing_until_it_is_off() -> Result<()> {
     let quorum: Value = serde_json::from_str(&quorum)?;
     ensure!(quorum["leader"] != 1, "{quorum}");
 
-    // Restarted, it is caught up, and still nobody hands it anything; nor when a leader dies.
+    // After a restart the broker catches up but gets no leadership, not even when another leader
+    // dies.
     cluster.broker_mut(1).stop().await?;
     load.progress(300, RECOVERY_LIMIT).await?;
     cluster.restart(1).await?;
@@ -70,13 +73,13 @@ async fn a_broker_in_maintenance_leads_nothing_until_it_is_off() -> Result<()> {
     .await?;
     cluster.restart(2).await?;
 
-    // It leads what nobody else can.
+    // It still leads the partitions that no other broker can.
     topics::create(&cluster, "alone", 3, 1).await?;
     let led = topics::leaders(&cluster, 3, "alone").await?;
     ensure!(led.values().any(|leader| *leader == 1), "{led:?}");
 
     leads_again(&cluster, 2).await?;
-    // Where nobody else was there in time it may have stood in.
+    // It may have taken over temporarily where no other replica was available in time.
     wait::until("broker 1 to lead nothing", RECOVERY_LIMIT, async || {
         Ok((led_by(&cluster, 2, 1).await? == 0).then_some(()))
     })
@@ -89,7 +92,7 @@ async fn a_broker_in_maintenance_leads_nothing_until_it_is_off() -> Result<()> {
     judge(&cluster, TOPIC, PARTITIONS, written.history).await?;
 
     for (broker, value, code) in [
-        // For all brokers at once it makes no sense.
+        // These settings are invalid as cluster-wide defaults.
         ("", "true", ResponseError::InvalidConfig),
         ("1", "perhaps", ResponseError::InvalidConfig),
         ("7", "true", ResponseError::InvalidRequest),
@@ -105,7 +108,7 @@ async fn a_broker_in_maintenance_leads_nothing_until_it_is_off() -> Result<()> {
     Ok(())
 }
 
-/// Sets it as any Kafka client can.
+/// Changes a broker setting with IncrementalAlterConfigs, as any Kafka client can.
 async fn set(cluster: &Cluster, broker: &str, setting: &str, value: &str) -> Result<i16> {
     let text = |text: &str| StrBytes::from_string(text.to_owned());
     let config = AlterableConfig::default()

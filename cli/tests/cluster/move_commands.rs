@@ -1,5 +1,5 @@
-//! `tidelog topic move` and `elect`, `tidelog broker unregister`: an operator takes a broker in and
-//! out.
+//! Tests `tidelog topic move`, `topic elect` and `broker unregister` as an operator adds and
+//! removes a broker.
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
@@ -38,7 +38,7 @@ async fn partitions_are_moved_by_commands_and_a_broker_is_unregistered() -> Resu
     );
     write(&at, "orders", 4, 0..100).await?;
 
-    // Nothing comes of a move to a broker that is away, until it is cancelled.
+    // A reassignment to an unreachable broker makes no progress until it is cancelled.
     cluster.broker_mut(4).kill()?;
     let first = ["topic", "move", "orders:0", "--to", "4,2,3"];
     let begun = json(&at, &first)?;
@@ -69,7 +69,7 @@ async fn partitions_are_moved_by_commands_and_a_broker_is_unregistered() -> Resu
     let nothing = refused(&at, &cancel)?;
     ensure!(nothing.contains("nothing moves there"), "{nothing}");
 
-    // What is not meant is refused.
+    // Likely mistakes are rejected.
     let fewer = refused(&at, &[&all[..], &["2"]].concat())?;
     ensure!(fewer.contains("--replicas 1 changes that"), "{fewer}");
     let unknown = refused(&at, &[&all[..], &["1,2,9"]].concat())?;
@@ -97,7 +97,7 @@ async fn partitions_are_moved_by_commands_and_a_broker_is_unregistered() -> Resu
         ensure!(described(&at, partition)?["leader"] == json!(leader));
     }
 
-    // A broker goes once nothing is left on it.
+    // A broker can be unregistered once it has no replicas.
     let in_use = refused(&at, &["broker", "unregister", "4"])?;
     ensure!(in_use.contains("move them first"), "{in_use}");
     let away = [&all[..], &["1,2,3", "--replicas", "2", "--wait", "60"]].concat();
@@ -117,9 +117,9 @@ async fn partitions_are_moved_by_commands_and_a_broker_is_unregistered() -> Resu
     Ok(())
 }
 
-/// Found by `tidelog-jepsen run --seed 11 --faults move,...`: a broker that a coordinator's
-/// partition came back to went on with the replica that it had removed, and answered
-/// `NOT_COORDINATOR` for ever.
+/// Regression test for `tidelog-jepsen run --seed 11 --faults move,...`: when a coordinator
+/// partition was reassigned back to a broker, the broker kept using the removed replica and
+/// returned `NOT_COORDINATOR` forever.
 #[tokio::test(flavor = "multi_thread")]
 async fn coordinators_work_where_their_partitions_come_back_to() -> Result<()> {
     let cluster = Cluster::start().await?;
@@ -136,10 +136,12 @@ async fn coordinators_work_where_their_partitions_come_back_to() -> Result<()> {
             .with_context(|| format!("commit in round {round}"))?;
         let to = ["topic", "move", "__consumer_offsets", "--to", broker];
         let to = [&to[..], &["--replicas", "1", "--wait", "60"]].concat();
-        // A broker may still be removing the replicas that it had before.
-        wait::until("the move", RECOVERY_LIMIT, async || match json(&at, &to) {
-            Err(error) if error.to_string().contains("still removing") => Ok(None),
-            moved => moved.map(Some),
+        // A broker may still be removing its previous replicas.
+        wait::until("the reassignment", RECOVERY_LIMIT, async || {
+            match json(&at, &to) {
+                Err(error) if error.to_string().contains("still removing") => Ok(None),
+                moved => moved.map(Some),
+            }
         })
         .await?;
         let committed = admin.group_offsets("billing").await?;

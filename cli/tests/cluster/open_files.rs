@@ -1,4 +1,4 @@
-//! More partitions than files that a broker may open.
+//! A broker with more partitions than its file descriptor limit.
 
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Resource, Rlimit, prlimit};

@@ -1,4 +1,4 @@
-//! The command line against running brokers: groups, settings of brokers, the bench.
+//! Tests the group, broker and bench commands against running brokers.
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
@@ -7,7 +7,7 @@ use tidelog_client::{Consumer, GroupConfig};
 use tidelog_tests::client_suite::ground::{member, topic, write};
 use tidelog_tests::{Cluster, ClusterOptions, dev};
 
-/// What a command prints that must succeed.
+/// Runs a command that must succeed and returns its output.
 pub(super) fn run(bootstrap: &str, args: &[&str]) -> Result<String> {
     let mut all = args.to_vec();
     all.extend(["--bootstrap", bootstrap]);
@@ -27,7 +27,7 @@ pub(super) fn json(bootstrap: &str, args: &[&str]) -> Result<Vec<Value>> {
         .collect()
 }
 
-/// What a command says that must fail.
+/// Runs a command that must fail and returns its error output.
 pub(super) fn refused(bootstrap: &str, args: &[&str]) -> Result<String> {
     let mut all = args.to_vec();
     all.extend(["--bootstrap", bootstrap]);
@@ -268,7 +268,7 @@ async fn settings_of_all_brokers_and_of_groups_are_changed() -> Result<()> {
         let told = json(&at, &["broker", "describe", of])?;
         ensure!(value(&told, size) == "1500000", "{of}: {told:?}");
     }
-    // A broker's own comes first.
+    // A per-broker value takes precedence.
     run(
         &at,
         &["broker", "alter", "1", "--set", "message.max.bytes=1600000"],
@@ -339,7 +339,7 @@ fn completions_and_manual_pages_know_the_commands() -> Result<()> {
         let script = dev::run(&["completion", shell])?;
         let script = String::from_utf8(script.stdout)?;
         ensure!(script.contains("complete-words"), "{shell}: {script}");
-        // What that script asks for.
+        // The request that the completion script makes.
         let words = dev::run(&["complete-words", shell, "--", "tidelog group res"])?;
         let words = String::from_utf8(words.stdout)?;
         ensure!(words.starts_with("reset-offsets"), "{shell}: {words}");
