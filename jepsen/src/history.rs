@@ -4,26 +4,26 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// One logical client thread: its operations follow each other, never overlap.
+/// One logical client thread, whose operations are sequential.
 pub type ProcessId = u32;
 
-/// What is written to and read from: a partition, named `topic-partition`.
+/// A partition, named `topic-partition`.
 pub type Key = String;
 
-/// What a record carries; unique within its key.
+/// A record's payload, unique within its key.
 pub type Value = u64;
 
-/// How an operation stands at one moment.
+/// The state of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
-    /// Asked for.
+    /// The operation was invoked.
     Invoke,
-    /// Answered with success.
+    /// The operation succeeded.
     Ok,
-    /// Certainly did not happen.
+    /// The operation definitely did not happen.
     Fail,
-    /// Nobody knows: it may have happened, or happen later.
+    /// The outcome is unknown: the operation may have happened, or may happen later.
     Info,
 }
 
@@ -31,9 +31,9 @@ pub enum Kind {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase", tag = "f")]
 pub enum Op {
-    /// Appends values to a key, in order; when `ok`, `offsets[i]` is what `values[i]` was answered
-    /// (`None` where the client was not told). Only clients that have several under way `invoke`
-    /// it, once for each time that they send the values.
+    /// Appends values to a key, in order. On `ok`, `offsets[i]` is the offset reported for
+    /// `values[i]`, if any. Only clients that pipeline their sends record an `invoke`, once per
+    /// attempt.
     Send {
         key: Key,
         values: Vec<Value>,
@@ -45,9 +45,9 @@ pub enum Op {
         #[serde(default)]
         records: BTreeMap<Key, Vec<(i64, Value)>>,
     },
-    /// The end of a transaction that appended `values[i]` to `keys[i]`: `invoke` when its commit
-    /// was asked for, `ok` when that was answered, `fail` when it was aborted, `info` when nobody
-    /// knows. `reads` is what the transaction polled before it appended.
+    /// The end of a transaction that appended `values[i]` to `keys[i]`: `invoke` when its commit is
+    /// requested, `ok` when it committed, `fail` when it was aborted, `info` when the outcome is
+    /// unknown. `reads` is what the transaction polled before it appended.
     Txn {
         keys: Vec<Key>,
         values: Vec<Value>,
@@ -56,78 +56,79 @@ pub enum Op {
         #[serde(default)]
         reads: BTreeMap<Key, Vec<(i64, Value)>>,
     },
-    /// A new set of partitions, or a seek: from here polls may go elsewhere in the log.
+    /// A new assignment or a seek, after which polls may continue anywhere in the log.
     Assign { keys: Vec<Key> },
     /// This process reads as a member of a consumer group from now on.
     Join { group: String },
-    /// What a member of a group has in this generation of the group, which is the member's epoch in
-    /// the protocol of KIP-848. It was given it just now (`gained`), or has not given it back yet.
+    /// The partitions that a member owns in a generation, which is the member epoch under KIP-848.
+    /// They were just assigned (`gained`), or have not been revoked yet.
     Own {
         generation: i32,
         gained: bool,
         keys: Vec<Key>,
     },
-    /// A commit of the next offsets to read, for a group.
+    /// A commit of a group's next offsets to read.
     Commit {
         group: String,
         offsets: BTreeMap<Key, i64>,
     },
-    /// What a group has committed, asked of its coordinator.
+    /// A group's committed offsets, fetched from its coordinator.
     Committed {
         group: String,
         #[serde(default)]
         offsets: BTreeMap<Key, i64>,
     },
-    /// A transfer between accounts of one bank, in one transaction: `balances` are those it writes.
-    /// The first of a bank opens all its accounts. Numbers of one bank go up.
+    /// A transactional transfer between accounts of one bank, with the new `balances`. A bank's
+    /// first transfer opens all its accounts. Transfer numbers increase within a bank.
     Transfer {
         bank: String,
-        /// The partition that all accounts of the bank lie in; None when they lie in several.
+        /// The partition that holds all of the bank's accounts, or `None` if they span several.
         home: Option<Key>,
         number: Value,
         balances: BTreeMap<String, i64>,
     },
-    /// The accounts as a reader knew them at the end of `key` (of every partition when None, at the
-    /// end of the run): number of the transfer that wrote it, and balance.
+    /// The accounts as a reader saw them at the end of `key`, or of every partition at the end of
+    /// the run if `key` is `None`. Each has the number of the transfer that wrote it, and its
+    /// balance.
     Snapshot {
         key: Option<Key>,
         balances: BTreeMap<String, (Value, i64)>,
     },
-    /// A member of a share group asks for records (`invoke`), and is given some (`ok`).
+    /// A share fetch: the request (`invoke`) and the acquired records (`ok`).
     Take {
         group: String,
-        /// The member's session with one broker, over one connection; no other has this number.
+        /// A unique number for the member's session with one broker over one connection.
         session: u64,
-        /// When it asked, or was answered, since the run began.
+        /// The time of the request or response, since the start of the run.
         at_ms: u64,
-        /// For how long the records are the member's.
+        /// The acquisition lock duration.
         #[serde(default)]
         lock_ms: u64,
         #[serde(default)]
         records: BTreeMap<Key, Vec<Taken>>,
     },
-    /// What a member says of records that it has: `fail` when that was refused.
+    /// A member's acknowledgements. `fail` means that the broker rejected them.
     Settle {
         group: String,
         session: u64,
         at_ms: u64,
-        /// For how long those are the member's that it keeps.
+        /// The lock duration for renewed records.
         #[serde(default)]
         lock_ms: u64,
         records: BTreeMap<Key, Vec<(i64, Settled)>>,
     },
-    /// A member closes its share session, which may take back deliveries of unacknowledged records.
+    /// A member closes its share session, which may refund the deliveries of unacknowledged
+    /// records.
     CloseSession { session: u64 },
-    /// Members have asked for more of this key for longer than any lock lasts, and there was none.
+    /// Members fetched from this key for longer than any lock lasts, and received nothing.
     Drained { group: String, key: Key },
-    /// All dead letters of a group, at the end of the run; it gives records up after `limit`
-    /// deliveries.
+    /// All dead letters of a group at the end of the run. `limit` is its delivery count limit.
     Buried {
         group: String,
         limit: i64,
         letters: Vec<Letter>,
     },
-    /// A topic was created, and has this id.
+    /// A topic was created with this id.
     Create { topic: String, id: String },
     /// A topic was deleted.
     Delete { topic: String, id: String },
@@ -135,29 +136,29 @@ pub enum Op {
     Listed { topics: BTreeMap<String, String> },
 }
 
-/// A record as a member of a share group gets it.
+/// A record acquired by a member of a share group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Taken {
     pub offset: i64,
     pub value: Value,
-    /// How often it was handed out, this time included.
+    /// The delivery count, including this delivery.
     pub deliveries: i64,
 }
 
-/// What a member of a share group has done with a record.
+/// How a member of a share group acknowledges a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Settled {
     Accept,
-    /// Somebody else may try.
+    /// Makes the record available for redelivery.
     Release,
-    /// Nobody should.
+    /// Marks the record as unprocessable.
     Reject,
-    /// It needs more time.
+    /// Extends the acquisition lock.
     Renew,
 }
 
-/// Which record a dead letter is of.
+/// The original record of a dead letter.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Letter {
     pub key: Key,
@@ -175,7 +176,7 @@ pub struct Event {
     pub op: Op,
 }
 
-/// What all clients did, in the order it was observed.
+/// The operations of all clients, in the order in which they were observed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct History {
@@ -183,12 +184,12 @@ pub struct History {
 }
 
 impl History {
-    /// Adds an event at the end.
+    /// Appends an event.
     pub fn push(&mut self, process: ProcessId, kind: Kind, op: Op) {
         self.events.push(Event { process, kind, op });
     }
 
-    /// Records a send of one value whose answer is known.
+    /// Records a successful send of one value.
     pub fn send_ok(
         &mut self,
         process: ProcessId,
@@ -204,7 +205,7 @@ impl History {
         self.push(process, Kind::Ok, op);
     }
 
-    /// Records a send of one value that nobody knows the end of (`Info`) or that failed (`Fail`).
+    /// Records a send of one value that failed (`Fail`) or has an unknown outcome (`Info`).
     pub fn send_ended(&mut self, process: ProcessId, kind: Kind, key: &str, value: Value) {
         let op = Op::Send {
             key: key.to_owned(),
@@ -220,7 +221,7 @@ impl History {
         self.push(process, Kind::Ok, Op::Poll { records });
     }
 
-    /// Records that a process starts reading at a place of its own choice.
+    /// Records that a process starts reading at a position of its own choice.
     pub fn assign(&mut self, process: ProcessId, keys: &[&str]) {
         let keys = keys.iter().map(|key| (*key).to_owned()).collect();
         self.push(process, Kind::Ok, Op::Assign { keys });
@@ -232,10 +233,10 @@ impl History {
         self.push(process, Kind::Ok, Op::Join { group });
     }
 
-    /// Reads a history of one JSON object a line.
+    /// Parses a history in JSON Lines format.
     ///
     /// # Errors
-    /// When a line is not an [`Event`]; the message has the line's number.
+    /// Fails if a line is not an [`Event`]. The message includes the line number.
     pub fn from_json_lines(text: &str) -> Result<Self, String> {
         let mut history = Self::default();
         for (number, line) in text.lines().enumerate() {
@@ -246,11 +247,11 @@ impl History {
         Ok(history)
     }
 
-    /// Writes one JSON object a line.
+    /// Serializes the history in JSON Lines format.
     #[must_use]
     pub fn to_json_lines(&self) -> String {
         let lines = self.events.iter().map(|event| {
-            serde_json::to_string(event).expect("an event has no map keys but strings")
+            serde_json::to_string(event).expect("all map keys of an event are strings")
         });
         lines.map(|line| line + "\n").collect()
     }

@@ -1,4 +1,5 @@
-//! `tidelog-jepsen run`: faults against a cluster of real brokers, judged.
+//! `tidelog-jepsen run`: injects faults into a cluster of real brokers and checks the resulting
+//! history.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -11,7 +12,7 @@ use tidelog_jepsen::run::peer::Peer;
 use tidelog_jepsen::run::{self, Options, WORKLOADS, schedule};
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Partition-failure tests of a Tidelog cluster.
+/// Fault-injection tests for a Tidelog cluster.
 #[derive(Parser)]
 struct Cli {
     #[command(subcommand)]
@@ -20,16 +21,17 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Start brokers, let clients work and faults strike, heal, read everything, judge
+    /// Start brokers, run workloads under faults, heal, read everything back and check for
+    /// anomalies
     Run(Run),
 }
 
 #[derive(Args)]
 struct Run {
-    /// How long faults strike
+    /// How long to inject faults
     #[arg(long, default_value_t = 1.0)]
     minutes: f64,
-    /// The same seed gives the same schedule of faults
+    /// Seed of the fault schedule; the same seed gives the same schedule
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Any of append, plain, txn, group, large, transfers, churn, queue, retention, many
@@ -44,29 +46,28 @@ struct Run {
     /// join-damage, busy; or none
     #[arg(long, value_delimiter = ',', default_values = schedule::KINDS)]
     faults: Vec<String>,
-    /// Whose brokers: tidelog, or kafka from the jars in the folder that KAFKA_LIBS names
+    /// Brokers to test: tidelog, or kafka from the jars in the directory that KAFKA_LIBS names
     #[arg(long, default_value = "tidelog", value_parser = ["tidelog", "kafka"])]
     peer: String,
-    /// The broker's binary
+    /// Path of the broker binary
     #[arg(long, env = "TIDELOG_BIN", default_value = "target/debug/tidelog")]
     binary: PathBuf,
-    /// Where reports, logs and data go; default: target/jepsen/seed-N
+    /// Directory for reports, logs and data; default: target/jepsen/seed-N
     #[arg(long)]
     out: Option<PathBuf>,
-    /// Partitions of each topic
+    /// Partitions per topic
     #[arg(long, default_value_t = 4)]
     partitions: i32,
-    /// Partitions of the topic of the workload `many`
+    /// Partitions of the topic used by the `many` workload
     #[arg(long, default_value_t = 1_000)]
     many_partitions: i32,
-    /// Partitions made and deleted before the clients start, as in a cluster that has been used
-    /// for long
+    /// Partitions to create and delete before the clients start, to simulate a long-lived cluster
     #[arg(long, default_value_t = 0)]
     deleted_partitions: i32,
-    /// Appends must be acknowledged again this long after healing
+    /// Time after healing within which appends must be acknowledged again
     #[arg(long, default_value_t = 5_000)]
     recovery_limit_ms: u64,
-    /// Loops that run while the machine is busy; default: 8 a processor
+    /// Number of spin loops for the `busy` fault; default: 8 per CPU
     #[arg(long)]
     busy_loops: Option<usize>,
 }
@@ -76,7 +77,7 @@ fn known(given: Vec<String>, all: &[&str], what: &str) -> Result<BTreeSet<String
     for name in &given {
         ensure!(
             all.contains(&name.as_str()),
-            "{what} {name:?}: there are {all:?}"
+            "unknown {what} {name:?}; expected one of {all:?}"
         );
     }
     Ok(given)
@@ -89,7 +90,7 @@ async fn run(args: Run) -> Result<bool> {
         let binary = args.binary.canonicalize();
         let binary = binary.with_context(|| {
             format!(
-                "no {}: cargo build -p tidelog, or --binary",
+                "{} not found: run cargo build -p tidelog, or pass --binary",
                 args.binary.display()
             )
         })?;
@@ -104,7 +105,7 @@ async fn run(args: Run) -> Result<bool> {
         .into()
     });
     if out.exists() {
-        std::fs::remove_dir_all(&out).context("remove an earlier report")?;
+        std::fs::remove_dir_all(&out).context("remove the previous report")?;
     }
     std::fs::create_dir_all(&out)?;
     let options = Options {
@@ -125,7 +126,7 @@ async fn run(args: Run) -> Result<bool> {
     };
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
-    // Dropping the run ends its brokers and removes its namespaces.
+    // Dropping the run stops its brokers and removes its namespaces.
     let verdict = tokio::select! {
         verdict = run::run(options) => verdict?,
         _ = terminate.recv() => anyhow::bail!("terminated"),

@@ -1,4 +1,4 @@
-//! What a history says about each key's log.
+//! Reconstructs each key's log from a history.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
@@ -7,30 +7,30 @@ use crate::history::{History, Key, Kind, Op, ProcessId, Value};
 /// One key's log as clients saw it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct KeyLog {
-    /// Values read or acknowledged at an offset; more than one is an anomaly.
+    /// The values read or acknowledged at each offset. More than one is an anomaly.
     pub values_at: BTreeMap<i64, BTreeSet<Value>>,
-    /// Where a value was read or acknowledged.
+    /// The offsets at which each value was read or acknowledged.
     pub offsets_of: BTreeMap<Value, BTreeSet<i64>>,
-    /// Acknowledged values, with the acknowledged offset where there was one.
+    /// Acknowledged values, with their offset if it was reported.
     pub acknowledged: BTreeMap<Value, Option<i64>>,
     /// Offsets returned by polls.
     pub read: BTreeSet<i64>,
     /// Values returned by polls.
     pub read_values: BTreeSet<Value>,
-    /// Values in the order in which a client sent them first, if it says when it does.
+    /// Each client's values in the order of their first send, for clients that record invocations.
     pub sent: BTreeMap<ProcessId, Vec<Value>>,
-    /// How often such a client sent a value again.
+    /// How often such a client resent each value.
     pub repeated: BTreeMap<Value, usize>,
 }
 
-/// All keys' logs.
+/// The logs of all keys.
 #[derive(Clone, Debug, Default)]
 pub struct Log {
     pub(super) keys: BTreeMap<Key, KeyLog>,
 }
 
 impl Log {
-    /// Gathers every acknowledged send and every poll.
+    /// Collects every acknowledged send and every poll.
     #[must_use]
     pub fn of(history: &History) -> Self {
         let mut log = Self::default();

@@ -1,5 +1,5 @@
-//! A log that does everything right, to make histories that must be clean, and ways to spoil them
-//! that must all be found.
+//! A correct model log. The histories that it generates must be clean, and every corruption of them
+//! must be detected.
 
 use std::collections::BTreeMap;
 
@@ -8,20 +8,20 @@ use proptest::prelude::*;
 use crate::check;
 use crate::history::{History, Kind, Op, Value};
 
-/// What a client does next.
+/// A client action.
 #[derive(Clone, Debug)]
 enum Act {
-    /// Appends to a key; the answer is lost when false.
+    /// Appends to a key. The response is lost unless `acknowledged`.
     Send { key: usize, answered: bool },
-    /// One value to each of two keys, ended so.
+    /// Writes one value to each of two keys, with this outcome.
     Txn { kind: Kind },
-    /// A reader takes up to so many records of a key.
+    /// A reader polls up to `max_records` records of a key.
     Poll {
         reader: usize,
         key: usize,
         most: usize,
     },
-    /// A reader starts from the beginning.
+    /// A reader seeks to the beginning.
     Rewind { reader: usize },
 }
 
@@ -46,7 +46,7 @@ fn name(key: usize) -> String {
 #[derive(Default)]
 struct Model {
     history: History,
-    /// Committed values and their offsets; offsets of aborted ones are gaps.
+    /// Committed values and their offsets. Aborted values leave gaps.
     logs: [Vec<(i64, Value)>; KEYS],
     ends: [i64; KEYS],
     places: BTreeMap<(usize, usize), usize>,
@@ -110,13 +110,13 @@ impl Model {
     }
 }
 
-/// A clean history that ends with a reader that sees everything, from offset 0 of both keys.
+/// A clean history that ends with a reader reading both keys completely.
 fn clean(acts: &[Act]) -> History {
     let mut model = Model::default();
     for act in acts {
         model.act(act);
     }
-    // So that there is something to spoil.
+    // Ensure that there are records to corrupt.
     for key in 0..KEYS {
         for _ in 0..3 {
             model.act(&Act::Send {
@@ -133,7 +133,7 @@ fn clean(acts: &[Act]) -> History {
     model.history
 }
 
-/// Takes one record out of everything that was polled.
+/// Removes one record from all polls.
 fn lose(history: &mut History, key: &str, value: Value) {
     for event in &mut history.events {
         if let Op::Poll { records } = &mut event.op {
@@ -176,14 +176,14 @@ proptest! {
         let (offset, value) = polled[at];
         let expected = match how {
             0 => {
-                // Only of values that were acknowledged is it wrong that nobody sees them.
+                // Only an acknowledged value is required to be seen.
                 let last = polled[polled.len() - 1].1;
                 lose(&mut history, &key, last);
                 "unseen"
             }
             1 => {
                 polled.remove(at);
-                // A reader after this one has read what it skipped, or somebody was told of it.
+                // Acknowledge the skipped record, so that its offset is known to hold one.
                 history.send_ok(99, &key, value, offset);
                 if at == 0 { return Ok(()); }
                 "int-poll-skip"
@@ -199,7 +199,7 @@ proptest! {
             }
         };
         let found = check::all(&history).anomalies;
-        // A value nobody acknowledged, seen once and changed, contradicts nobody.
+        // Changing an unacknowledged value that was seen only once contradicts nothing.
         let contradicted = how != 4 || {
             let log = check::Log::of(&history);
             log.keys[&key].values_at[&offset].len() > 1

@@ -1,4 +1,4 @@
-//! Did each client see its partitions move forward, without gaps?
+//! Checks that each client saw its partitions advance in order and without gaps.
 
 use std::collections::HashMap;
 use std::ops::Bound;
@@ -7,15 +7,15 @@ use super::Anomaly;
 use super::log::Log;
 use crate::history::{History, Key, Kind, Op, ProcessId};
 
-/// Two offsets that follow each other in what one process polled from one key.
+/// Two consecutive offsets that one process polled from one key.
 struct PollStep<'a> {
     process: ProcessId,
     key: &'a Key,
     from: i64,
     to: i64,
-    /// Both were returned by one poll.
+    /// Whether both were returned by the same poll.
     within: bool,
-    /// The process was assigned its keys anew in between.
+    /// Whether the process got a new assignment in between.
     reassigned: bool,
 }
 
@@ -33,9 +33,9 @@ impl PollStep<'_> {
 
 fn poll_steps(history: &History) -> Vec<PollStep<'_>> {
     let mut steps = Vec::new();
-    // How often each process was assigned keys.
+    // The number of assignments of each process.
     let mut assigned: HashMap<ProcessId, u64> = HashMap::new();
-    // Where each is, and since which of its assignments.
+    // The last offset per process and key, and the assignment in which it was polled.
     let mut places: HashMap<(ProcessId, &Key), (Option<i64>, u64)> = HashMap::new();
     for event in history.events.iter().filter(|event| event.kind == Kind::Ok) {
         let process = event.process;
@@ -60,7 +60,8 @@ fn poll_steps(history: &History) -> Vec<PollStep<'_>> {
                     }
                 }
             }
-            // Every partition's place is forgotten: an assignment replaces the one before.
+            // An assignment replaces the previous one, so it resets the position of every
+            // partition.
             Op::Assign { .. } => *assigned.entry(process).or_default() += 1,
             _ => {}
         }
@@ -68,8 +69,7 @@ fn poll_steps(history: &History) -> Vec<PollStep<'_>> {
     steps
 }
 
-/// Readers that went past offsets which are known to hold a record: from one poll to the next, or
-/// (`int-`) within one.
+/// Finds readers that skipped offsets known to hold a record, between polls or (`int-`) within one.
 #[must_use]
 pub fn poll_skip(history: &History, log: &Log) -> Vec<Anomaly> {
     let mut found = Vec::new();
@@ -100,8 +100,8 @@ pub fn poll_skip(history: &History, log: &Log) -> Vec<Anomaly> {
     found
 }
 
-/// Readers that were given an offset they had already gone past: from one poll to the next, or
-/// (`int-`) within one.
+/// Finds readers that received an offset that they had already passed, between polls or (`int-`)
+/// within one.
 #[must_use]
 pub fn nonmonotonic_poll(history: &History) -> Vec<Anomaly> {
     let mut found = Vec::new();
@@ -127,8 +127,8 @@ pub fn nonmonotonic_poll(history: &History) -> Vec<Anomaly> {
     found
 }
 
-/// How often readers skipped records, and went back, where a rebalance or a new assignment lay in
-/// between: the protocol allows both, as another member goes on from what was committed.
+/// Counts skips and rewinds across a rebalance or a new assignment. The protocol allows both,
+/// because a member resumes from the committed offset.
 #[must_use]
 pub fn reassigned_steps(history: &History, log: &Log) -> (usize, usize) {
     let steps = poll_steps(history);
@@ -139,7 +139,7 @@ pub fn reassigned_steps(history: &History, log: &Log) -> (usize, usize) {
     )
 }
 
-/// Processes whose later send was answered an offset at or below an earlier one's.
+/// Finds processes whose later send got an offset at or below that of an earlier one.
 #[must_use]
 pub fn nonmonotonic_send(history: &History) -> Vec<Anomaly> {
     let mut found = Vec::new();
@@ -163,7 +163,8 @@ pub fn nonmonotonic_send(history: &History) -> Vec<Anomaly> {
     found
 }
 
-/// Transactions whose values to one key were given offsets against the order they were sent in.
+/// Finds transactions whose values for one key got offsets in the opposite order from that in which
+/// they were sent.
 #[must_use]
 pub fn int_nonmonotonic_send(history: &History) -> Vec<Anomaly> {
     let mut found = Vec::new();
@@ -180,8 +181,8 @@ pub fn int_nonmonotonic_send(history: &History) -> Vec<Anomaly> {
     found
 }
 
-/// How often others' values lie between two of one transaction in one key: allowed, as transactions
-/// write while they are open.
+/// Counts how often other values lie between two values of one transaction in a key. This is
+/// allowed, because open transactions interleave.
 #[must_use]
 pub fn int_send_skip(history: &History, log: &Log) -> usize {
     let mut count = 0;
@@ -194,8 +195,8 @@ pub fn int_send_skip(history: &History, log: &Log) -> usize {
     count
 }
 
-/// Calls `step(process, key, from, to)` for offsets that follow each other in one key of one
-/// acknowledged transaction.
+/// Calls `step(process, key, from, to)` for consecutive offsets in one key of one acknowledged
+/// transaction.
 fn send_steps(history: &History, mut step: impl FnMut(ProcessId, &Key, i64, i64)) {
     for event in history.events.iter().filter(|event| event.kind == Kind::Ok) {
         let Op::Txn { keys, offsets, .. } = &event.op else {
@@ -279,7 +280,7 @@ mod tests {
         });
         assert_eq!(skips(&seek), []);
         assert_eq!(nonmonotonic_poll(&seek), []);
-        // Listed all the same: back to 0, and over 1.
+        // Both are still counted: the rewind to 0 and the skip over 1.
         assert_eq!(reassigned_steps(&seek, &Log::of(&seek)), (1, 1));
         let allowed = check::all(&seek).allowed;
         assert_eq!(allowed["poll-skip across an assignment"], 1);

@@ -1,17 +1,17 @@
-//! Are the records of a client that does not wait for answers in the order they were sent in?
+//! Checks that a client that pipelines its sends has its records stored in send order.
 
 use super::Anomaly;
 use super::log::Log;
 
-/// Values that are first in the log behind one that the same client sent later. `repeated` chooses
-/// those that had been sent more than once: when the first attempt failed, Kafka's protocol allows
-/// it.
+/// Finds values that first appear in the log after one that the same client sent later. `repeated`
+/// selects the values that were sent more than once, for which Kafka's protocol allows this if the
+/// first attempt failed.
 #[must_use]
 pub fn overtaken(log: &Log, repeated: bool) -> Vec<Anomaly> {
     let mut found = Vec::new();
     for (key, known) in &log.keys {
         for (process, values) in &known.sent {
-            // The lowest place of what was sent later.
+            // The lowest offset among the values sent later.
             let mut lowest = None;
             for value in values.iter().rev() {
                 let offsets = known.offsets_of.get(value);
@@ -44,7 +44,7 @@ mod tests {
     use crate::check;
     use crate::history::{History, Kind, Value};
 
-    /// Sends these one after the other, and then finds others in the log.
+    /// A history in which `sent` is sent in order and the log contains `read`.
     fn history(sent: &[Value], read: &[Value]) -> History {
         let mut history = History::default();
         for value in sent {

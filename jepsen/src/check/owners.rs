@@ -1,19 +1,19 @@
-//! Does a partition belong to one member of a consumer group at a time?
+//! Checks that a partition has at most one owner in a consumer group at a time.
 
 use std::collections::{BTreeMap, HashMap};
 
 use super::Anomaly;
 use crate::history::{History, Key, Kind, Op, ProcessId};
 
-/// Partitions that two members of a group had in the same generation of it.
+/// Finds partitions that two members of a group owned in the same generation.
 ///
-/// A member that missed a generation may still have what the others were given since. That is the
-/// protocol's: it gives that back as soon as it hears of its next generation.
+/// A member that missed a generation may still own a partition that has since been reassigned. The
+/// protocol allows this: the member revokes it when it learns of its next generation.
 #[must_use]
 pub fn two_owners(history: &History) -> Vec<Anomaly> {
     let mut found = Vec::new();
     let mut group_of: HashMap<ProcessId, &str> = HashMap::new();
-    // The last generation in which a member had a partition.
+    // The last generation in which each member owned each partition.
     let mut had: HashMap<(ProcessId, &Key), i32> = HashMap::new();
     let mut owners: BTreeMap<(&str, i32, &Key), ProcessId> = BTreeMap::new();
     for event in history.events.iter().filter(|event| event.kind == Kind::Ok) {
@@ -55,7 +55,8 @@ pub fn two_owners(history: &History) -> Vec<Anomaly> {
 mod tests {
     use super::*;
 
-    /// Of `(process, generation, gained)`, all about one partition, by two members of one group.
+    /// Checks a sequence of `(process, generation, gained)` events for one partition. Processes 1
+    /// and 2 are in the same group.
     fn found(owned: &[(ProcessId, i32, bool)]) -> Vec<Anomaly> {
         let mut history = History::default();
         history.join(1, "g");
@@ -76,7 +77,7 @@ mod tests {
     fn a_partition_that_changes_hands_between_generations_has_one_owner() {
         let handed_on = [(1, 1, true), (1, 2, false), (2, 3, true), (1, 4, true)];
         assert_eq!(found(&handed_on), []);
-        // Another group has generations of its own.
+        // Generations are per group.
         assert_eq!(found(&[(1, 1, true), (3, 1, true)]), []);
     }
 

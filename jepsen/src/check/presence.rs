@@ -1,10 +1,10 @@
-//! Is every acknowledged record there, once, in one place?
+//! Checks that every acknowledged record is present exactly once, at one offset.
 
 use super::Anomaly;
 use super::log::Log;
 
-/// Acknowledged values that no poll returned although a reader went past their place. A value
-/// acknowledged without an offset counts as lost only by [`unseen`].
+/// Finds acknowledged values that no poll returned although a reader passed their offset. A value
+/// acknowledged without an offset is covered by [`unseen`].
 #[must_use]
 pub fn lost_write(log: &Log) -> Vec<Anomaly> {
     let mut found = Vec::new();
@@ -26,7 +26,7 @@ pub fn lost_write(log: &Log) -> Vec<Anomaly> {
     found
 }
 
-/// Acknowledged values that no poll returned, and that no reader can be said to have passed.
+/// Finds acknowledged values that no poll returned and that no reader is known to have passed.
 #[must_use]
 pub fn unseen(log: &Log) -> Vec<Anomaly> {
     let mut found = Vec::new();
@@ -45,7 +45,7 @@ pub fn unseen(log: &Log) -> Vec<Anomaly> {
     found
 }
 
-/// Values that stand at more offsets than they were sent times.
+/// Finds values that appear at more offsets than the number of times they were sent.
 #[must_use]
 pub fn duplicate(log: &Log) -> Vec<Anomaly> {
     let mut found = Vec::new();
@@ -66,7 +66,7 @@ pub fn duplicate(log: &Log) -> Vec<Anomaly> {
     found
 }
 
-/// Offsets that name more than one value, in acknowledgements and polls together.
+/// Finds offsets with more than one value, across acknowledgements and polls.
 #[must_use]
 pub fn inconsistent_offsets(log: &Log) -> Vec<Anomaly> {
     let mut found = Vec::new();

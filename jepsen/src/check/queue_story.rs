@@ -1,4 +1,4 @@
-//! Histories of one queue, for the tests of its checkers.
+//! Builds share group histories for the checkers' tests.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -6,10 +6,10 @@ use crate::history::{History, Key, Kind, Letter, Op, ProcessId, Settled, Taken};
 
 pub(super) const KEY: &str = "queue-0";
 pub(super) const LOCK_MS: u64 = 5_000;
-/// Deliveries after which a record is given up.
+/// The delivery count limit.
 const LIMIT: i64 = 5;
 
-/// Members with one session each; the record at offset `n` has the value `100 + n`.
+/// Each member has one session. The record at offset `n` has the value `100 + n`.
 #[derive(Default)]
 pub(super) struct Story {
     pub history: History,
@@ -26,7 +26,7 @@ impl Story {
         })
     }
 
-    /// The next question of this member is in another session.
+    /// Makes the member's next request use a new session.
     pub fn reconnect(&mut self, process: ProcessId) {
         self.sessions.remove(&process);
     }
@@ -62,7 +62,7 @@ impl Story {
         self.took(process, Kind::Invoke, at_ms, &[]);
     }
 
-    /// Offsets, and how often they were handed out.
+    /// A fetch response with these offsets and delivery counts.
     pub fn answer(&mut self, process: ProcessId, at_ms: u64, records: &[(i64, i64)]) {
         self.took(process, Kind::Ok, at_ms, records);
     }
@@ -93,7 +93,8 @@ impl Story {
         }
     }
 
-    /// The queue is empty, and there are dead letters of these offsets after so many deliveries.
+    /// Ends the history with a drained queue and dead letters with these offsets and delivery
+    /// counts.
     pub fn end(&mut self, letters: &[(i64, i64)]) {
         let (group, key) = ("g".to_owned(), KEY.to_owned());
         self.history.push(1, Kind::Ok, Op::Drained { group, key });

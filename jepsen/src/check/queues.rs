@@ -1,4 +1,4 @@
-//! Has a queue brought every record to an end: handled, or put aside as a dead letter?
+//! Checks that a share group finished every record: each was processed or became a dead letter.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -6,26 +6,27 @@ use super::Anomaly;
 use super::log::Log;
 use crate::history::{History, Key, Kind, Letter, Op, Settled};
 
-/// What members have said of a record.
+/// The acknowledgements that members sent for a record.
 #[derive(Clone, Copy, Default)]
 struct Said {
-    /// How often nobody knows that it was not taken.
+    /// The number of accepts that may have taken effect.
     accepted: i32,
     rejected: i32,
     surely_accepted: bool,
     surely_rejected: bool,
 }
 
-/// Those of one record, which a broker that does not know whether one was taken writes again.
+/// The dead letters of each record. A broker writes a duplicate if it does not know whether an
+/// append succeeded.
 type Letters<'a> = BTreeMap<(&'a Key, i64), Vec<&'a Letter>>;
 
 #[derive(Default)]
 struct Queue<'a> {
     said: HashMap<(&'a Key, i64), Said>,
     drained: BTreeSet<&'a Key>,
-    /// Once somebody has looked.
+    /// `None` until the dead letters have been read.
     letters: Option<Letters<'a>>,
-    /// Deliveries after which a record is given up.
+    /// The delivery count limit.
     limit: i64,
 }
 
@@ -68,7 +69,7 @@ fn queues(history: &History) -> BTreeMap<&str, Queue<'_>> {
             } => {
                 let queue = queues.entry(group).or_default();
                 queue.limit = *limit;
-                // Each time all of them are read.
+                // Each event lists all dead letters, so it replaces the previous one.
                 let mut by_record = Letters::new();
                 for letter in letters {
                     let record = (&letter.key, letter.offset);
@@ -82,8 +83,8 @@ fn queues(history: &History) -> BTreeMap<&str, Queue<'_>> {
     queues
 }
 
-/// Records of an empty queue that no member has accepted and that are not among the dead letters,
-/// and dead letters that are missing or should not be there.
+/// Finds records of a drained queue that were neither accepted nor dead-lettered, and dead letters
+/// that are missing or should not exist.
 #[must_use]
 pub fn unfinished(history: &History, log: &Log) -> Vec<Anomaly> {
     let mut found = Vec::new();
@@ -142,7 +143,8 @@ impl Queue<'_> {
                 let is_over = offset.is_some_and(|offset| {
                     let said = self.said.get(&(*key, *offset)).copied();
                     let said = said.unwrap_or_default();
-                    // Of one that was rejected the letter is what is missing.
+                    // A rejected record without a dead letter is reported as a missing dead letter
+                    // instead.
                     let has_end = said.accepted > 0 || said.surely_rejected;
                     has_end || letters.contains_key(&(*key, *offset))
                 });
@@ -158,7 +160,7 @@ impl Queue<'_> {
     }
 }
 
-/// How many dead letters are there once more.
+/// Counts duplicate dead letters.
 #[must_use]
 pub fn repeated_letters(history: &History) -> usize {
     let queues = queues(history);
@@ -173,11 +175,11 @@ mod tests {
     use super::*;
     use crate::check;
 
-    /// What is found when one record has had this life.
+    /// The anomalies in a scenario with one record.
     fn found(live: impl FnOnce(&mut Story)) -> Vec<String> {
         let mut story = Story::default();
         story.sent(7);
-        // Another reader has seen it.
+        // Another reader has seen the record.
         story.history.poll_ok(5, KEY, vec![(7, 107)]);
         live(&mut story);
         let report = check::all(&story.history);
@@ -237,7 +239,7 @@ mod tests {
         let found = found(|story| {
             story.sent(8);
             story.take(1, 100, 150, &[(8, 1)]);
-            // What another reader finds there.
+            // Another reader finds a different value at that offset.
             story.history.poll_ok(6, KEY, vec![(7, 107), (8, 999)]);
             story.settle(1, Kind::Ok, 8, Settled::Accept, 200, 250);
         });

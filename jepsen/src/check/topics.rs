@@ -1,18 +1,18 @@
-//! Are topics that were created there, those that were deleted gone, and ids never given twice?
+//! Checks that created topics exist, deleted topics do not, and topic ids are never reused.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Anomaly;
 use crate::history::{History, Kind, Op};
 
-/// What is wrong with topics that came and went.
+/// Finds anomalies in topic creation and deletion.
 #[must_use]
 pub fn topics(history: &History) -> Vec<Anomaly> {
     let mut found = Vec::new();
-    // Name of each id that was given, and those whose deletion was asked for, or done.
+    // The name for each assigned id, and the ids whose deletion was requested.
     let mut created: BTreeMap<&String, &String> = BTreeMap::new();
     let mut asked: BTreeSet<&String> = BTreeSet::new();
-    // Those that were created and nobody has asked to delete.
+    // Topics that were created and whose deletion was never requested.
     let mut expected: BTreeMap<&String, &String> = BTreeMap::new();
     let mut deleted: BTreeSet<&String> = BTreeSet::new();
     for event in &history.events {

@@ -1,4 +1,4 @@
-//! Is a transaction visible as a whole, once it is committed, and never otherwise?
+//! Checks that a transaction is visible atomically once it is committed, and never otherwise.
 
 use std::collections::{HashMap, HashSet};
 
@@ -23,7 +23,7 @@ fn reads(history: &History) -> impl Iterator<Item = (usize, u32, &Key, Value)> {
         })
 }
 
-/// Values that were read although they were aborted, or certainly not written.
+/// Finds values that were read although they were aborted or definitely not written.
 #[must_use]
 pub fn aborted_read(history: &History) -> Vec<Anomaly> {
     let mut failed: HashSet<(&Key, Value)> = HashSet::new();
@@ -49,7 +49,7 @@ pub fn aborted_read(history: &History) -> Vec<Anomaly> {
     found.collect()
 }
 
-/// Values that were read before the commit of their transaction was asked for.
+/// Finds values that were read before the commit of their transaction was requested.
 #[must_use]
 pub fn precommitted_read(history: &History) -> Vec<Anomaly> {
     let mut asked: HashMap<(&Key, Value), usize> = HashMap::new();
@@ -70,8 +70,8 @@ pub fn precommitted_read(history: &History) -> Vec<Anomaly> {
     found.collect()
 }
 
-/// Transactions of unknown end that were read in part. One that was acknowledged is for
-/// [`lost_write`](super::lost_write) and [`unseen`](super::unseen), one that was aborted for
+/// Finds partially visible transactions with an unknown outcome. Acknowledged ones are covered by
+/// [`lost_write`](super::lost_write) and [`unseen`](super::unseen), and aborted ones by
 /// [`aborted_read`].
 #[must_use]
 pub fn fractured_read(history: &History, log: &Log) -> Vec<Anomaly> {

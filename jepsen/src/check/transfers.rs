@@ -1,10 +1,10 @@
-//! Does money neither come into being nor vanish, and is each transfer seen as a whole?
+//! Checks that money is conserved and that each transfer is visible atomically.
 //!
-//! A snapshot at the end of one partition, as its leader told it (the last stable offset), holds
-//! the last committed record of each of its accounts: compaction removes a record only for a later
-//! one below that end. So banks whose accounts share a partition are judged all the time, those
-//! whose accounts are spread only by the last snapshot: Kafka shows a transaction partition by
-//! partition.
+//! A snapshot at the last stable offset of one partition holds the last committed record of each of
+//! its accounts, because compaction removes a record only in favour of a later one below that
+//! offset. So banks whose accounts share a partition are checked in every snapshot. Banks that span
+//! partitions are checked only in the final one, because Kafka makes a transaction visible one
+//! partition at a time.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -13,11 +13,11 @@ use crate::history::{History, Key, Kind, Op, ProcessId, Value};
 
 type Balances = BTreeMap<String, (Value, i64)>;
 
-/// A bank as its writer knew it.
+/// A bank as its writer recorded it.
 #[derive(Default)]
 struct Bank<'a> {
     home: Option<&'a Key>,
-    /// What each transfer wrote; the lowest number opened all accounts.
+    /// The balances that each transfer wrote. The lowest-numbered one opened all accounts.
     transfers: BTreeMap<Value, &'a BTreeMap<String, i64>>,
     acknowledged: Vec<Value>,
 }
@@ -44,7 +44,7 @@ fn banks(history: &History) -> BTreeMap<&String, Bank<'_>> {
     banks
 }
 
-/// What is wrong with the accounts of one bank in one snapshot that shows all of them.
+/// Checks the accounts of one bank in a snapshot that covers all of them.
 fn judge(name: &str, bank: &Bank<'_>, process: ProcessId, seen: &Balances) -> Option<Anomaly> {
     let opening = bank.transfers.values().next()?;
     let mut total = 0;
@@ -78,8 +78,8 @@ fn judge(name: &str, bank: &Bank<'_>, process: ProcessId, seen: &Balances) -> Op
     })
 }
 
-/// Transfers seen in part, sums that changed, accounts that went back, transfers that are lost or
-/// had been aborted.
+/// Finds torn transfers, wrong totals, accounts that went back, lost transfers and reads of aborted
+/// transfers.
 #[must_use]
 pub fn transfers(history: &History) -> Vec<Anomaly> {
     let banks = banks(history);
@@ -127,7 +127,7 @@ pub fn transfers(history: &History) -> Vec<Anomaly> {
     found
 }
 
-/// Acknowledged transfers that the last snapshot does not show.
+/// Finds acknowledged transfers that are missing from the final snapshot.
 fn lost(banks: &BTreeMap<&String, Bank<'_>>, last: &Balances) -> Vec<Anomaly> {
     let mut found = Vec::new();
     for (name, bank) in banks {
@@ -170,7 +170,8 @@ mod tests {
         h.push(1, Kind::Ok, op);
     }
 
-    /// Three accounts of 100, then 10 from a to b, an aborted one, and 5 from b to c.
+    /// Opens three accounts with 100 each, then transfers 10 from a to b, aborts a transfer, and
+    /// transfers 5 from b to c.
     fn history(build: impl FnOnce(&mut History)) -> Vec<Anomaly> {
         let mut h = History::default();
         transfer(&mut h, Kind::Ok, 1, &[("a", 100), ("b", 100), ("c", 100)]);
@@ -184,7 +185,7 @@ mod tests {
     #[test]
     fn transfers_alone_are_something_to_judge() {
         let mut h = History::default();
-        assert!(!crate::check::all(&h).is_valid(), "nothing was looked at");
+        assert!(!crate::check::all(&h).is_valid(), "the history is empty");
         transfer(&mut h, Kind::Ok, 1, &[("a", 100)]);
         assert!(!crate::check::all(&h).is_valid(), "nothing was read");
         snapshot(&mut h, Some("t-0"), &[("a", 1, 100)]);

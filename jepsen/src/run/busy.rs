@@ -1,21 +1,21 @@
-//! A machine that is busy with something else: loops beside the brokers that do nothing but run.
+//! CPU contention: spin loops that compete with the brokers.
 
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result};
 use rustix::process::{Pid, Signal, kill_process};
 
-/// Seconds after which a loop ends that nobody has ended. No fault lasts as long.
+/// Seconds after which an orphaned loop exits. No fault lasts this long.
 const LIMIT_S: &str = "60";
 
-/// Loops that run until this is dropped, or this process is dead.
+/// Spin loops that run until this is dropped or this process dies.
 pub struct Busy(Vec<Child>);
 
 impl Busy {
-    /// Starts so many loops; each takes all the processor time it is given.
+    /// Starts `loops` spin loops.
     ///
     /// # Errors
-    /// When one cannot be started.
+    /// Fails if one cannot be started.
     pub fn start(loops: usize) -> Result<Self> {
         let mut busy = Self(Vec::new());
         for _ in 0..loops {
@@ -42,7 +42,7 @@ fn command() -> Command {
 impl Drop for Busy {
     fn drop(&mut self) {
         for child in &self.0 {
-            // `timeout` passes it on, and waits for the loop. It may have ended by itself.
+            // `timeout` forwards the signal and waits for the loop. It may have exited already.
             let _ = kill_process(Pid::from_child(child), Signal::TERM);
         }
         for child in &mut self.0 {
@@ -70,7 +70,7 @@ mod tests {
         }
     }
 
-    /// The only child of a process, once it is what it is to be.
+    /// The only child of a process, once it has executed `program`.
     fn child(parent: u32, program: &str) -> u32 {
         until(program, || {
             let children = fs::read_to_string(format!("/proc/{parent}/task/{parent}/children"));
@@ -80,7 +80,7 @@ mod tests {
         })
     }
 
-    /// Whether nothing of it runs any more; somebody else may have to look after what is left.
+    /// Whether the process has exited. It may still be a zombie that another process must reap.
     fn is_gone(process: u32) -> bool {
         let stat = fs::read_to_string(Path::new("/proc").join(process.to_string()).join("stat"));
         stat.map_or(true, |stat| stat.contains(") Z ") || stat.contains(") X "))
@@ -92,8 +92,9 @@ mod tests {
         let loops: Vec<u32> = busy.0.iter().map(|one| child(one.id(), "sh")).collect();
         drop(busy);
         assert_eq!(loops.len(), 2);
-        // A `timeout` ended while it starts its loop doesn't wait for it: the loop dies just after.
-        until("a loop goes on", || {
+        // A `timeout` that is killed while starting its loop does not wait for it, so the loop dies
+        // slightly later.
+        until("a loop is still running", || {
             loops.iter().all(|one| is_gone(*one)).then_some(())
         });
     }
@@ -109,7 +110,7 @@ mod tests {
         let running = child(timeout, "sh");
         starter.kill().expect("killed");
         starter.wait().expect("ended");
-        until("the loop goes on", || {
+        until("the loop is still running", || {
             (is_gone(timeout) && is_gone(running)).then_some(())
         });
     }

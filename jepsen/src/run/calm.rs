@@ -1,4 +1,4 @@
-//! What must stay as it is while machines are only busy: who leads, and who is taken for alive.
+//! Checks that CPU contention alone causes no leader changes and no false failure detections.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -13,36 +13,36 @@ use super::key_of;
 use super::nemesis::Nemesis;
 use super::process::Process;
 
-/// What a broker's log says of a living broker that it takes for dead, and of a coordinator that
-/// gives up what it knows.
+/// Fragments of the broker log messages for a broker suspected dead, and for a coordinator that
+/// reloads its state.
 const WRONG: [&str; 2] = ["suspected dead", "it loads again"];
-/// Leadership goes to preferred replicas a few seconds after their brokers' start. It has settled
-/// when they have it, and nothing has changed for so long.
+/// Preferred replicas take over leadership a few seconds after their brokers start. Leadership has
+/// settled once they lead and nothing has changed for this long.
 const SETTLED: Duration = Duration::from_secs(4);
 const SETTLE_LIMIT: Duration = Duration::from_secs(60);
 
-/// Who leads a partition, and the epoch, which grows with every election.
+/// The leader of each partition, and its epoch, which increases with every election.
 type Leaders = BTreeMap<String, (Option<i32>, i32)>;
 
-/// How things stood when all was well.
+/// The state of the cluster before any fault.
 pub struct Calm {
     leaders: Leaders,
-    /// Where each broker's log ended.
+    /// The length of each broker's log file.
     log_ends: Vec<usize>,
 }
 
 impl Calm {
-    /// Waits until leadership has settled.
+    /// Waits until leadership has settled, and records the baseline.
     ///
     /// # Errors
-    /// When it does not.
+    /// Fails if it does not settle.
     pub async fn begin(nemesis: &Nemesis) -> Result<Self> {
         let deadline = Instant::now() + SETTLE_LIMIT;
         let (mut leaders, mut since) = (Leaders::new(), Instant::now());
         while since.elapsed() < SETTLED {
             ensure!(
                 Instant::now() < deadline,
-                "leaders change without any fault"
+                "leadership did not settle before any fault was injected"
             );
             sleep(Duration::from_millis(200)).await;
             let (now, preferred) = look(nemesis).await?;
@@ -54,11 +54,11 @@ impl Calm {
         Ok(Self { leaders, log_ends })
     }
 
-    /// What has happened since that should not have.
+    /// Unexpected changes since the baseline.
     pub async fn disturbances(&self, nemesis: &Nemesis) -> Vec<String> {
         let mut found = match look(nemesis).await {
             Ok((leaders, _)) => changes(&self.leaders, &leaders),
-            Err(error) => vec![format!("nobody tells who leads: {error:#}")],
+            Err(error) => vec![format!("cannot determine the leaders: {error:#}")],
         };
         for (broker, from) in nemesis.brokers.iter().zip(&self.log_ends) {
             let log = fs::read(&broker.log_path).unwrap_or_default();
@@ -70,8 +70,8 @@ impl Calm {
     }
 }
 
-/// Who leads what, but for topics that come and go; and whether all partitions have their preferred
-/// leader, as they are led by another only until that one can.
+/// The leaders of all partitions except those of churned topics, and whether every partition has
+/// its preferred leader. Any other leader is only temporary.
 async fn look(nemesis: &Nemesis) -> Result<(Leaders, bool)> {
     let admin = Admin::new(nemesis.run.client()).await?;
     let mut leaders = Leaders::new();
@@ -92,13 +92,13 @@ async fn look(nemesis: &Nemesis) -> Result<(Leaders, bool)> {
 
 fn changes(before: &Leaders, after: &Leaders) -> Vec<String> {
     let told =
-        |leader: Option<i32>| leader.map_or("nobody".to_owned(), |id| format!("broker {id}"));
+        |leader: Option<i32>| leader.map_or("no broker".to_owned(), |id| format!("broker {id}"));
     let both = before
         .iter()
         .filter_map(|(key, was)| Some((key, was, after.get(key)?)));
     let changed = both.filter(|(_, was, is)| was != is).map(|(key, was, is)| {
         format!(
-            "{key} was led by {} in epoch {}, and is by {} in epoch {}",
+            "{key} was led by {} in epoch {} and is now led by {} in epoch {}",
             told(was.0),
             was.1,
             told(is.0),
@@ -123,7 +123,7 @@ mod tests {
         assert_eq!(changes(&led(1, 1), &led(1, 1)), [""; 0]);
         assert_eq!(
             changes(&led(1, 1), &led(1, 2)),
-            ["t-0 was led by broker 1 in epoch 1, and is by broker 1 in epoch 2"]
+            ["t-0 was led by broker 1 in epoch 1 and is now led by broker 1 in epoch 2"]
         );
         assert_eq!(changes(&led(1, 1), &led(2, 2)).len(), 1);
     }

@@ -1,4 +1,4 @@
-//! Topics that come and go under the same names.
+//! The `churn` workload: topics that are repeatedly created and deleted under the same names.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,18 +12,18 @@ use super::writers::next_value;
 use super::{BROKERS, Run};
 use crate::history::{Kind, Op};
 
-/// After this long the view of a deleted topic is no longer only late news.
+/// After this long, metadata that still shows a deleted topic is no longer considered merely stale.
 const STALE_LIMIT: Duration = Duration::from_secs(40);
 /// Values appended to each partition of a topic.
 const VALUES: usize = 8;
 
-/// Partitions of one of the topics that [`leave_deleted`] makes.
+/// Partitions per topic created by [`leave_deleted`].
 const DELETED_AT_ONCE: i32 = 1_000;
 
-/// Makes and deletes topics, so that the metadata remember as many deleted partitions.
+/// Creates and deletes topics, so that the metadata records this many deleted partitions.
 ///
 /// # Errors
-/// When a topic cannot be made or deleted; no faults strike yet.
+/// Fails if a topic cannot be created or deleted. No faults are active yet.
 pub async fn leave_deleted(run: &Run, partitions: i32) -> anyhow::Result<()> {
     let admin = Admin::new(run.client()).await?;
     let mut left = partitions;
@@ -43,23 +43,23 @@ pub async fn leave_deleted(run: &Run, partitions: i32) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// One who creates a topic, appends to it, reads it back and deletes it, again and again.
+/// A client that repeatedly creates a topic, appends to it, reads it back and deletes it.
 pub struct Churner(pub Client);
 
-/// The name of a partition in histories: a topic's id is part of it, as another with this name may
-/// follow.
+/// The name of a partition in histories. It includes the topic id, because the topic name is
+/// reused.
 #[must_use]
 pub fn churned_key(topic: &str, id: &str, partition: i32) -> String {
     format!("{topic}@{id}-{partition}")
 }
 
-/// Whether a topic is one of those that come and go.
+/// Whether a topic belongs to this workload.
 #[must_use]
 pub fn is_churned(topic: &str) -> bool {
     topic.starts_with("churn-")
 }
 
-/// A topic's id as histories have it.
+/// A topic id in the form used in histories.
 #[must_use]
 pub fn id_of(id: [u8; 16]) -> String {
     id.iter().map(|byte| format!("{byte:02x}")).collect()
@@ -71,10 +71,10 @@ fn bytes_of(id: &str) -> [u8; 16] {
         .to_be_bytes()
 }
 
-/// All topics there are, with their ids.
+/// All topics, with their ids.
 ///
 /// # Errors
-/// When no broker can be asked.
+/// Fails if no broker responds.
 pub async fn list(admin: &Admin) -> tidelog_client::Result<Vec<(String, String)>> {
     let topics = admin.list_topics().await?;
     Ok(topics
@@ -84,7 +84,7 @@ pub async fn list(admin: &Admin) -> tidelog_client::Result<Vec<(String, String)>
 }
 
 impl Churner {
-    /// Goes on until told to stop; the last topic may remain.
+    /// Runs until stopped. The last topic may remain.
     pub async fn churn(self) {
         let mut known = BTreeSet::new();
         while self.0.goes_on() {
@@ -112,7 +112,7 @@ impl Churner {
         None
     }
 
-    /// The id of a new topic; None when told to stop.
+    /// Creates the topic and returns its id, or `None` if stopped.
     async fn create(&self, known: &mut BTreeSet<String>) -> Option<String> {
         let began_ms = self.0.recorder.now_ms();
         let new = NewTopic {
@@ -125,7 +125,7 @@ impl Churner {
             let admin = self.admin().await?;
             match admin.create_topic(&new, false).await {
                 Ok(()) => break,
-                // Nobody else creates it: an earlier attempt had succeeded.
+                // No other client creates this topic, so an earlier attempt succeeded.
                 Err(error) if error.to_string().contains("exists") => break,
                 Err(error) => self.0.recorder.error(&error),
             }
@@ -137,7 +137,7 @@ impl Churner {
             match admin.describe_topic(&self.0.topic).await {
                 Ok(topic) => {
                     let id = id_of(topic.id);
-                    // A broker may not have heard yet that the one before is gone.
+                    // A broker with stale metadata may still return the previous topic.
                     if !known.contains(&id) || Instant::now() > deadline {
                         known.insert(id.clone());
                         let topic = self.0.topic.clone();
@@ -159,7 +159,7 @@ impl Churner {
         None
     }
 
-    /// Appends to every partition; false when told to stop before it was made.
+    /// Appends to every partition. Returns false if stopped before the producer was created.
     async fn append(&self, id: &str) -> bool {
         let config = ProducerConfig::default().with_delivery_timeout(Duration::from_secs(120));
         let Some(producer) = self.0.producer(config).await else {
@@ -181,8 +181,8 @@ impl Churner {
                     Ok(position) if id_of(position.topic_id) == id => {
                         (Kind::Ok, vec![position.offset])
                     }
-                    // A broker that had not heard yet that the topic before is gone took it for
-                    // that one.
+                    // A broker with stale metadata wrote the record to the previous topic of this
+                    // name.
                     Ok(_) => {
                         self.0
                             .recorder
@@ -205,7 +205,7 @@ impl Churner {
         true
     }
 
-    /// Reads what was appended; false when told to stop before that was possible.
+    /// Reads the topic back. Returns false if stopped before that succeeded.
     async fn read(&self, id: &str) -> bool {
         while self.0.goes_on() {
             match Reader(self.0.clone()).read_all(Some(id)).await {
@@ -228,9 +228,9 @@ impl Churner {
             let Some(admin) = self.admin().await else {
                 break;
             };
-            // By name, an attempt that was given up could hit the next topic, late.
+            // Delete by id, because a delayed deletion by name could hit the next topic.
             match admin.delete_topic_by_id(bytes_of(id)).await {
-                // One that is not there was deleted by an attempt of unknown end.
+                // An unknown topic was deleted by an earlier attempt with an unknown outcome.
                 Ok(()) | Err(tidelog_client::Error::UnknownTopic { .. }) => {
                     self.0.event(Kind::Ok, deletion());
                     self.0.timed("delete", began_ms, Kind::Ok, 1);

@@ -1,17 +1,18 @@
-//! One run: brokers in namespaces of their own, clients, faults by a seeded schedule, then
-//! everything healed, read and judged.
+//! One test run: starts brokers in separate namespaces, runs clients under a seeded fault schedule,
+//! then heals the cluster, reads everything back and checks it.
 //!
-//! - [`network`]: a host a broker, and cuts between them. [`disk`]: a disk a broker, and what
-//!   happens to it; [`damage`]: to its files. [`clock`]: a clock a broker. [`process`]: a broker;
-//!   [`peer`]: ours, or Apache Kafka's. [`busy`]: what takes the processors away from them.
-//! - [`schedule`]: which faults when, from the seed. [`nemesis`]: makes them happen; [`members`]:
-//!   those that move replicas.
-//! - [`clients`]: who is there; [`writers`], [`plain`], [`readers`], [`transfers`], [`churn`],
-//!   [`queue`], [`retention`]: what they do. [`recorder`]: what they were told and when. [`wire`]: requests without
-//!   a client; [`share_session`]: those of a queue's members. [`letters`]: what they gave up.
-//! - [`calm`]: what must stay as it is where machines are only busy.
-//! - [`ending`]: what is read at the end. [`replicas`]: what each broker has stored. [`verdict`]:
-//!   the judgement. [`html`]: the same, drawn.
+//! - Environment: [`network`] gives each broker a host and partitions them, [`disk`] a disk with
+//!   faults, and [`clock`] a clock. [`damage`] corrupts files, [`process`] runs a broker, [`peer`]
+//!   selects Tidelog or Apache Kafka, and [`busy`] creates CPU contention.
+//! - Faults: [`schedule`] derives them from the seed, [`nemesis`] injects them, and [`members`]
+//!   implements those that move replicas.
+//! - Workloads: [`clients`] starts [`writers`], [`plain`], [`readers`], [`transfers`], [`churn`],
+//!   [`queue`] and [`retention`]. [`recorder`] records their results and timing. [`wire`] sends raw
+//!   requests, [`share_session`] those of share group members, and [`letters`] reads the dead
+//!   letters.
+//! - Checks: [`calm`] checks stability under CPU contention alone, [`ending`] does the final reads,
+//!   [`replicas`] compares the brokers' stored data, [`verdict`] computes the result, and [`html`]
+//!   renders it.
 
 pub mod busy;
 pub mod calm;
@@ -63,15 +64,16 @@ use recorder::Recorder;
 use retention::RETENTION;
 use verdict::Verdict;
 
-/// Brokers of a run, and replicas of its topics.
+/// The number of brokers, and the replication factor of the topics.
 pub const BROKERS: i32 = 3;
-/// Brokers of a run in which replicas move. The fourth joins at the start, and the fifth later.
+/// The number of brokers in a run that moves replicas. The fourth joins at the start, and the fifth
+/// later.
 const BROKERS_OF_MOVES: i32 = 5;
 
-/// After the last healing, before everything is read.
+/// The wait between the final healing and the final reads.
 const SETTLE: Duration = Duration::from_secs(8);
 
-/// The workloads there are.
+/// All workloads.
 pub const WORKLOADS: [&str; 10] = [
     "append",
     "plain",
@@ -85,41 +87,41 @@ pub const WORKLOADS: [&str; 10] = [
     RETENTION,
 ];
 
-/// What a run is told to do.
+/// The options of a run.
 pub struct Options {
     pub seed: u64,
     pub duration: Duration,
     pub workloads: BTreeSet<String>,
     pub faults: BTreeSet<String>,
     pub peer: Peer,
-    /// Where logs, data and reports go.
+    /// The directory for logs, data and reports.
     pub dir: PathBuf,
     pub partitions: i32,
-    /// Of the topic of the workload `many`.
+    /// Partitions of the topic used by the `many` workload.
     pub many_partitions: i32,
-    /// Made and deleted before the clients start, as in a cluster that has been used for long.
+    /// Partitions to create and delete before the clients start, to simulate a long-lived cluster.
     pub deleted_partitions: i32,
-    /// Writes must be acknowledged again this long after healing.
+    /// Time after healing within which writes must be acknowledged again.
     pub recovery_limit: Duration,
-    /// How many loops make the machine busy.
+    /// The number of spin loops for the `busy` fault.
     pub busy_loops: usize,
 }
 
 impl Options {
-    /// Whether replicas move.
+    /// Whether any selected fault moves replicas.
     #[must_use]
     pub fn moves(&self) -> bool {
         let mut kinds = schedule::MEMBER_KINDS.iter();
         kinds.any(|kind| self.faults.contains(*kind))
     }
 
-    /// Whether the machine is busy now and then, and nothing else happens.
+    /// Whether CPU contention is the only fault.
     #[must_use]
     pub fn is_only_busy(&self) -> bool {
         self.faults.iter().eq([schedule::BUSY])
     }
 
-    /// How many brokers there are.
+    /// The number of brokers.
     #[must_use]
     pub fn brokers(&self) -> i32 {
         match self.moves() {
@@ -129,17 +131,17 @@ impl Options {
     }
 }
 
-/// What all clients of a run know.
+/// The context shared by all clients of a run.
 pub struct Run {
-    /// Addresses of the brokers, separated by commas.
+    /// The comma-separated broker addresses.
     pub bootstrap: String,
     pub large_batches: bool,
-    /// How the brokers are connected to, if not over TCP.
+    /// A custom connector, used instead of TCP.
     pub connector: Option<Arc<dyn Connector>>,
 }
 
 impl Run {
-    /// How clients reach the brokers.
+    /// The client configuration for this cluster.
     #[must_use]
     pub fn client(&self) -> ClientConfig {
         let mut config = ClientConfig::new(&self.bootstrap)
@@ -164,15 +166,16 @@ const TRANSACTED: &str = "txn";
 const TRANSFERRED: &str = "transfers";
 const MANY: &str = "many";
 
-/// Runs and judges; everything it started is gone when it returns or is dropped.
+/// Runs the test and checks it. Everything that it started is stopped when it returns or is
+/// dropped.
 ///
 /// # Errors
-/// When the run could not be made; anomalies are in the verdict.
+/// Fails if the run cannot be carried out. Anomalies are reported in the verdict.
 pub async fn run(mut options: Options) -> Result<Verdict> {
-    std::fs::create_dir_all(&options.dir).context("make the report's folder")?;
+    std::fs::create_dir_all(&options.dir).context("create the report directory")?;
     let mut skipped = Vec::new();
     if matches!(options.peer, Peer::Kafka { .. }) && options.moves() {
-        skipped.push("faults that move replicas: they are ours".to_owned());
+        skipped.push("faults that move replicas: supported only for Tidelog".to_owned());
         let moves = |kind: &String| schedule::MEMBER_KINDS.contains(&kind.as_str());
         options.faults.retain(|kind| !moves(kind));
     }
@@ -186,10 +189,10 @@ pub async fn run(mut options: Options) -> Result<Verdict> {
     }
     if matches!(options.peer, Peer::Kafka { .. }) {
         if options.faults.remove("damage") {
-            skipped.push("damage: it knows only our files".to_owned());
+            skipped.push("damage: supports only Tidelog's file formats".to_owned());
         }
         if options.workloads.remove(QUEUE) {
-            skipped.push("queue: it expects deliveries to be counted for good".to_owned());
+            skipped.push("queue: requires durable delivery counts".to_owned());
         }
     }
     let wants_disks = schedule::DISK_KINDS
@@ -198,7 +201,7 @@ pub async fn run(mut options: Options) -> Result<Verdict> {
     let has_disks = match wants_disks.then(|| disk::Disk::check(&options.dir)) {
         Some(Ok(())) => true,
         Some(Err(error)) => {
-            skipped.push(format!("faults of disks: {error:#}"));
+            skipped.push(format!("disk faults: {error:#}"));
             options
                 .faults
                 .retain(|kind| !schedule::DISK_KINDS.contains(&kind.as_str()));
@@ -232,7 +235,7 @@ pub async fn run(mut options: Options) -> Result<Verdict> {
     let mut failures = Vec::new();
     for step in &steps {
         if let Err(error) = nemesis.step(step).await {
-            println!("            no more faults: {error:#}");
+            println!("            fault injection stopped: {error:#}");
             failures.push(format!("{error:#}"));
             break;
         }
@@ -310,12 +313,12 @@ fn nemesis(options: &Options, network: Network, has_disks: bool) -> Result<Nemes
     })
 }
 
-/// The topics of the workloads asked for, with how many partitions.
+/// The topics of the selected workloads, with their partition counts.
 #[must_use]
 pub fn topics(options: &Options) -> Vec<(&'static str, i32)> {
     let has = |names: &[&str]| names.iter().any(|name| options.workloads.contains(*name));
     let mut topics = Vec::new();
-    // A group alone reads what is appended.
+    // The `group` workload needs appended records to read, even on its own.
     if has(&["append", "large", "group"]) {
         topics.push((APPENDED, options.partitions));
     }
@@ -341,7 +344,7 @@ pub fn topics(options: &Options) -> Vec<(&'static str, i32)> {
     topics
 }
 
-/// What a topic is created with: small segments, so that they change under the faults.
+/// The settings of a topic. Segments are small, so that they roll during faults.
 fn configs(topic: &str) -> Vec<(String, String)> {
     let configs: &[(&str, &str)] = match topic {
         TRANSFERRED => &[
@@ -359,10 +362,10 @@ fn configs(topic: &str) -> Vec<(String, String)> {
         .collect()
 }
 
-/// Creates topics, as soon as there are brokers who can, and gives the group of a queue its settings.
+/// Creates the topics, retrying until the brokers are ready, and configures the share group.
 ///
 /// # Errors
-/// When that takes more than a minute.
+/// Fails if that takes more than a minute.
 pub async fn create_topics(run: &Run, topics: &[(&str, i32)]) -> Result<()> {
     let deadline = Instant::now() + Duration::from_secs(60);
     for (topic, partitions) in topics {
