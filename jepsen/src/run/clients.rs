@@ -1,4 +1,4 @@
-//! Which clients a run has, and their end.
+//! Starts and stops the clients of a run.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,13 +21,13 @@ use super::writers::Writer;
 use super::{APPENDED, MANY, Options, PLAIN, Run, TRANSACTED, TRANSFERRED, topics};
 use crate::history::{Kind, Op, ProcessId};
 
-/// After the last healing nobody may wait longer than this for an answer.
+/// How long a client may wait for a response after the final healing.
 const ANSWER_LIMIT: Duration = Duration::from_secs(40);
 
-/// Clients of the topic with many partitions.
+/// The number of writers for the `many` workload.
 const MANY_WRITERS: i32 = 4;
 
-/// What every client of a run has.
+/// The state that every client of a run has.
 #[derive(Clone)]
 pub struct Client {
     pub run: Arc<Run>,
@@ -35,9 +35,9 @@ pub struct Client {
     pub stop: Arc<AtomicBool>,
     pub process: ProcessId,
     pub topic: String,
-    /// Of the topic.
+    /// The topic's partition count.
     pub partitions: i32,
-    /// Of a member of a group.
+    /// The group, if the client is a member of one.
     pub group: Option<String>,
 }
 
@@ -66,7 +66,7 @@ impl Client {
         });
     }
 
-    /// A producer that is made anew until a broker answers.
+    /// Creates a producer, retrying until a broker responds. Returns `None` if stopped.
     pub(super) async fn producer(&self, config: ProducerConfig) -> Option<Producer> {
         while self.goes_on() {
             match Producer::new(self.config(), config.clone()).await {
@@ -91,7 +91,7 @@ pub struct Clients {
 }
 
 impl Clients {
-    /// Starts all clients of the workloads asked for.
+    /// Starts the clients of the selected workloads.
     #[must_use]
     pub fn start(options: &Options, run: &Arc<Run>, recorder: &Arc<Recorder>) -> Self {
         let mut clients = Self {
@@ -110,9 +110,9 @@ impl Clients {
                     let reader = clients.reader(topic, partitions);
                     clients.readers.spawn(transfers::follow(reader));
                 }
-                // Brokers write them, and they are read at the end.
+                // The brokers write the dead letters, which are read at the end.
                 DEAD_LETTERS => {}
-                // It ends with the readers, as it reads in the end.
+                // This client stops with the readers, because it finishes by reading.
                 RETENTION => {
                     let client = clients.reader(topic, partitions);
                     clients.readers.spawn(retention::append_and_delete(client));
@@ -204,8 +204,8 @@ impl Clients {
         }
     }
 
-    /// Two members in each protocol, of which one commits by itself, and one who asks what is
-    /// committed.
+    /// For each group protocol, starts two members, one of which auto-commits, and an observer of
+    /// the committed offsets.
     fn group(&mut self, topic: &str, partitions: i32) {
         for (protocol, next) in [("classic", false), ("next", true)] {
             let group = format!("{protocol}-{topic}");
@@ -220,14 +220,18 @@ impl Clients {
         }
     }
 
-    /// Stops the clients; what they could not do.
+    /// Stops the clients and returns their failures.
     pub async fn end(mut self) -> Vec<String> {
         let mut failures = Vec::new();
         self.stop_writers.store(true, Ordering::Relaxed);
         let all = async {
             let mut panicked = Vec::new();
             while let Some(ended) = self.writers.join_next().await {
-                panicked.extend(ended.err().map(|error| format!("a writer: {error}")));
+                panicked.extend(
+                    ended
+                        .err()
+                        .map(|error| format!("a writer panicked: {error}")),
+                );
             }
             panicked
         };
@@ -236,12 +240,12 @@ impl Clients {
             failures.extend(panicked);
         } else {
             failures.push(format!(
-                "{} writers were not answered within {ANSWER_LIMIT:?} of the last healing",
+                "{} writers got no response within {ANSWER_LIMIT:?} of the final healing",
                 self.writers.len()
             ));
             self.writers.shutdown().await;
         }
-        // Readers may be behind.
+        // Let the readers catch up.
         sleep(Duration::from_secs(2)).await;
         self.stop_readers.store(true, Ordering::Relaxed);
         let ended = timeout(ANSWER_LIMIT, async {
@@ -249,15 +253,23 @@ impl Clients {
             while let Some(ended) = self.readers.join_next().await {
                 match ended {
                     Ok(Ok(())) => {}
-                    Ok(Err(error)) => *told.entry(format!("a reader: {error:#}")).or_insert(0) += 1,
-                    Err(error) => *told.entry(format!("a reader: {error}")).or_insert(0) += 1,
+                    Ok(Err(error)) => {
+                        *told
+                            .entry(format!("a reader failed: {error:#}"))
+                            .or_insert(0) += 1
+                    }
+                    Err(error) => {
+                        *told
+                            .entry(format!("a reader panicked: {error}"))
+                            .or_insert(0) += 1
+                    }
                 }
             }
             told.into_keys().collect::<Vec<_>>()
         });
         match ended.await {
             Ok(told) => failures.extend(told),
-            Err(_) => failures.push(format!("readers did not end within {ANSWER_LIMIT:?}")),
+            Err(_) => failures.push(format!("the readers did not stop within {ANSWER_LIMIT:?}")),
         }
         failures
     }

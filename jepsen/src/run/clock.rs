@@ -1,7 +1,7 @@
-//! A wall clock of its own for each broker, set forward and back under it by `libfaketime`.
+//! A separate wall clock for each broker, shifted with `libfaketime`.
 //!
-//! The library is loaded before the broker and reads a file that says how far its clock is off; it
-//! looks at the file once a second. The monotonic clock and the times of files stay true.
+//! The library is preloaded into the broker and reads the clock offset from a file once a second.
+//! The monotonic clock and file times are not affected.
 
 use std::ffi::OsString;
 use std::fs;
@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 
-/// Where Debian and others put the library for programs with threads.
+/// Where Debian and other distributions install the multi-threaded variant of the library.
 const FOLDERS: [&str; 4] = [
     "/usr/lib/x86_64-linux-gnu/faketime",
     "/usr/lib/aarch64-linux-gnu/faketime",
@@ -25,10 +25,10 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// The library that moves clocks.
+    /// The path of `libfaketime`.
     ///
     /// # Errors
-    /// Where it is not installed.
+    /// Fails if it is not installed.
     pub fn library() -> Result<PathBuf> {
         let mut places = FOLDERS.iter().map(|folder| Path::new(folder).join(LIBRARY));
         match places.find(|path| path.exists()) {
@@ -37,10 +37,10 @@ impl Clock {
         }
     }
 
-    /// A clock that is right, told by `file`.
+    /// A clock with offset zero, controlled through `file`.
     ///
     /// # Errors
-    /// Without the library, or when the file cannot be written.
+    /// Fails if the library is missing or the file cannot be written.
     pub fn create(file: PathBuf) -> Result<Self> {
         let clock = Self {
             library: Self::library()?,
@@ -50,19 +50,19 @@ impl Clock {
         Ok(clock)
     }
 
-    /// The broker's clock is this many seconds off from now on.
+    /// Sets the clock's offset in seconds.
     ///
     /// # Errors
-    /// When the file cannot be written.
+    /// Fails if the file cannot be written.
     pub fn set(&self, seconds: i64) -> Result<()> {
-        // Never half a number for the broker to read.
+        // Replace the file atomically, so that the broker never reads a partial number.
         let new = self.file.with_extension("new");
         fs::write(&new, format!("{seconds:+}\n"))
             .and_then(|()| fs::rename(&new, &self.file))
             .context("set a broker's clock")
     }
 
-    /// What a program has to find in its environment to live by this clock, as arguments of `env`.
+    /// The environment variables that make a program use this clock, as arguments for `env`.
     #[must_use]
     pub fn environment(&self) -> Vec<OsString> {
         let with = |name: &str, value: &Path| {
@@ -75,7 +75,7 @@ impl Clock {
             with("LD_PRELOAD", &self.library),
             with("FAKETIME_TIMESTAMP_FILE", &self.file),
             OsString::from("FAKETIME_CACHE_DURATION=1"),
-            // By its old and its new name.
+            // The old and the new name of the same option.
             OsString::from("DONT_FAKE_MONOTONIC=1"),
             OsString::from("FAKETIME_DONT_FAKE_MONOTONIC=1"),
             OsString::from("NO_FAKE_STAT=1"),
@@ -88,7 +88,7 @@ mod tests {
     use super::*;
     use std::process::Command;
 
-    /// What `date` says with these arguments of `env`.
+    /// The output of `date +%s` in the given environment.
     fn seconds(environment: &[OsString]) -> i64 {
         let mut date = Command::new("env");
         let said = date.args(environment).args(["date", "+%s"]).output();
@@ -102,7 +102,7 @@ mod tests {
             eprintln!("skipped: {error}");
             return;
         }
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a temporary directory");
         let clock = Clock::create(dir.path().join("clock")).expect("a clock");
         for off in [0, 3600, -3600] {
             clock.set(off).expect("set");

@@ -1,9 +1,8 @@
-//! Bits flipped, and index files cut short, in files that a broker no longer writes, while it is
-//! down.
+//! Flips bits in a stopped broker's closed files, and truncates its indexes.
 //!
-//! Only bytes that its peers can give back: those of closed segments, of their indexes, and of
-//! journal files before the last. A closed segment that is cut short is not among them: a broker
-//! serves the other partitions then and waits for a person (docs/operations.md).
+//! Only data that the broker can recover from its peers is corrupted: closed segments, their
+//! indexes, and all journal files but the last. Closed segments are not truncated, because the
+//! broker would then serve only its other partitions and wait for an operator (docs/operations.md).
 
 use std::fs::{self, File};
 use std::ops::Range;
@@ -14,7 +13,8 @@ use anyhow::Result;
 
 use super::random::Random;
 
-/// A head that names a file of no journal is another story.
+/// The header is left intact, because a file that is not recognized as a journal is a different
+/// failure.
 const JOURNAL_HEAD: usize = 4096;
 
 fn files(dir: &Path, suffix: &str) -> Vec<PathBuf> {
@@ -27,15 +27,14 @@ fn files(dir: &Path, suffix: &str) -> Vec<PathBuf> {
     files
 }
 
-/// All but the last, which is still written.
+/// All files but the last, which is still being written.
 fn closed(dir: &Path, suffix: &str) -> Vec<PathBuf> {
     let mut files = files(dir, suffix);
     files.pop();
     files
 }
 
-/// Flips one bit in `range`; false when there is nothing but zeros, as in a file not used
-/// yet.
+/// Flips one bit in `range`. Returns false if the range has only zeros, as in an unused file.
 fn flip(path: &Path, range: Range<usize>, random: &mut Random) -> Result<bool> {
     let bytes = fs::read(path)?;
     let used: Vec<usize> = (range.start..range.end.min(bytes.len()))
@@ -52,10 +51,10 @@ fn flip(path: &Path, range: Range<usize>, random: &mut Random) -> Result<bool> {
     Ok(true)
 }
 
-/// Damages files of a broker that is down; what was done, a line each.
+/// Corrupts files of a stopped broker. Returns one line per change.
 ///
 /// # Errors
-/// When a file cannot be read or written.
+/// Fails if a file cannot be read or written.
 pub fn damage(data_dir: &Path, random: &mut Random) -> Result<Vec<String>> {
     let mut done = Vec::new();
     let (mut segments, mut indexes) = (Vec::new(), Vec::new());
@@ -72,7 +71,7 @@ pub fn damage(data_dir: &Path, random: &mut Random) -> Result<Vec<String>> {
     }
     if !indexes.is_empty() {
         let path = random.pick(&indexes.iter().collect::<Vec<_>>());
-        // Nothing says whether an entry of a time index is right.
+        // A wrong time index entry cannot be detected, so only offset indexes get bit flips.
         let is_told = path.extension().is_some_and(|kind| kind == "index");
         if is_told && random.between(0, 2) == 0 && flip(path, 0..usize::MAX, random)? {
             done.push(format!("flipped a bit in {}", path.display()));
@@ -84,7 +83,7 @@ pub fn damage(data_dir: &Path, random: &mut Random) -> Result<Vec<String>> {
             done.push(format!("cut {} short", path.display()));
         }
     }
-    // Every other time, as all replicas of this broker are rebuilt then.
+    // Only half of the time, because this makes the broker rebuild all its replicas.
     let journals = closed(&data_dir.join("journal"), "journal");
     if random.between(0, 2) == 0
         && let Some(path) = journals.last()
@@ -95,11 +94,11 @@ pub fn damage(data_dir: &Path, random: &mut Random) -> Result<Vec<String>> {
     Ok(done)
 }
 
-/// Corrupts the start of the oldest journal file of a broker that is down, so that the broker rebuilds
-/// all its replicas. Returns what was done.
+/// Corrupts the start of a stopped broker's oldest journal file, so that the broker rebuilds all
+/// its replicas. Returns one line per change.
 ///
 /// # Errors
-/// When the file cannot be read or written.
+/// Fails if the file cannot be read or written.
 pub fn damage_journal(data_dir: &Path, random: &mut Random) -> Result<Vec<String>> {
     /// Later batches must follow: corruption of the last one looks like an interrupted write.
     const INTACT_FROM: usize = 256 * 1024;

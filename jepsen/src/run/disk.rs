@@ -1,14 +1,14 @@
-//! A disk of its own for each broker: an ext4 file system in an image file, on a loop device.
+//! A separate disk for each broker: an ext4 image on a loop device.
 //!
-//! - *Power loss*: the kernel is told to shut the file system down without flushing anything
-//!   (`FS_IOC_SHUTDOWN`, as xfstests do); then the broker is killed and the image mounted again.
-//!   What was never synced and not yet written back is gone, and the file system recovers from its
-//!   own journal. A device that loses what it was sent before a flush is not imitated.
-//! - *Disk error*: the same under a broker that lives on: its writes and syncs fail from then on.
-//! - *Full*: a file takes all room that is left.
-//! - *Stall*: the file system is frozen (`fsfreeze`): writes and syncs wait.
+//! - *Power loss*: the file system is shut down without flushing (`FS_IOC_SHUTDOWN`, as in
+//!   xfstests), then the broker is killed and the image is remounted. Data that was neither synced
+//!   nor written back is lost, and the file system recovers from its own journal. A device that
+//!   loses writes from its own cache is not simulated.
+//! - *Disk error*: the same shutdown while the broker keeps running, so its writes and syncs fail.
+//! - *Full*: a filler file takes all free space.
+//! - *Stall*: the file system is frozen (`fsfreeze`), so writes and syncs block.
 //!
-//! Mounts are made in this process's own mount namespace, so nothing is left when it ends; see
+//! The mounts are in this process's own mount namespace, so they disappear when it exits. See
 //! [`in_own_mounts`].
 
 use std::fs::{self, File};
@@ -22,7 +22,7 @@ use rustix::fs::FallocateFlags;
 use rustix::ioctl::{Setter, ioctl};
 
 const BYTES_MIN: u64 = 512 << 20;
-/// What a broker may write in a second of a run: nothing of what is appended is ever deleted.
+/// Disk space per second of the run, because appended data is never deleted.
 const BYTES_PER_SECOND: u64 = 300 << 10;
 /// `FS_IOC_SHUTDOWN`: `_IOR('X', 125, __u32)`.
 const SHUTDOWN: u32 = 0x8004_587d;
@@ -30,11 +30,11 @@ const SHUTDOWN: u32 = 0x8004_587d;
 const WITHOUT_FLUSH: u32 = 2;
 const UMOUNT_LIMIT: Duration = Duration::from_secs(10);
 
-/// Set in the process that has a mount namespace of its own.
+/// An environment variable that is set once the process has its own mount namespace.
 const MARK: &str = "TIDELOG_JEPSEN_OWN_MOUNTS";
 
-/// Runs this program again in a mount namespace of its own, unless that is done; does not return
-/// then. Where it is not allowed, says so and goes on: disks cannot be made then.
+/// Re-executes this program in a new mount namespace, unless it is in one already. Does not return
+/// on success. On failure it prints a message and returns, and disks cannot be created.
 pub fn in_own_mounts() {
     if std::env::var_os(MARK).is_some() {
         return;
@@ -42,8 +42,8 @@ pub fn in_own_mounts() {
     let Ok(program) = std::env::current_exe() else {
         return;
     };
-    // Brokers' namespaces are copies of ours: they must hear that a disk is unmounted, the machine
-    // must not.
+    // The brokers' namespaces are copies of this one. Unmounts must propagate to them, but not to
+    // the host.
     let error = Command::new("unshare")
         .args(["--mount", "--propagation", "slave", "sh", "-c"])
         .arg("mount --make-rshared / && exec \"$0\" \"$@\"")
@@ -51,7 +51,7 @@ pub fn in_own_mounts() {
         .args(std::env::args_os().skip(1))
         .env(MARK, "1")
         .exec();
-    eprintln!("no mounts of its own: {error}");
+    eprintln!("cannot create a mount namespace: {error}");
 }
 
 /// One broker's disk.
@@ -63,10 +63,10 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Whether disks can be made here; why not otherwise.
+    /// Checks that disks can be created here.
     ///
     /// # Errors
-    /// Without a mount namespace of our own, loop devices, ext4, or the right to use them.
+    /// Fails without a private mount namespace, loop devices, ext4, or permission to use them.
     pub fn check(dir: &Path) -> Result<()> {
         ensure!(std::env::var_os(MARK).is_some(), "needs unshare and root");
         let mut probe = Self::create(dir, "probe", Duration::ZERO)?;
@@ -76,10 +76,10 @@ impl Disk {
         lost
     }
 
-    /// An empty disk for a run of that length, mounted at `dir/NAME`.
+    /// Creates an empty disk, sized for a run of this duration and mounted at `dir/NAME`.
     ///
     /// # Errors
-    /// When the image cannot be made or mounted.
+    /// Fails if the image cannot be created or mounted.
     pub fn create(dir: &Path, name: &str, duration: Duration) -> Result<Self> {
         let disk = Self {
             image: dir.join(format!("{name}.img")),
@@ -99,7 +99,7 @@ impl Disk {
         Ok(disk)
     }
 
-    /// Where it is mounted.
+    /// The mount point.
     #[must_use]
     pub fn dir(&self) -> &Path {
         &self.dir
@@ -121,10 +121,10 @@ impl Disk {
         }
     }
 
-    /// From now on nothing reaches the disk, and what had not is lost.
+    /// Simulates a power loss: unwritten data is lost, and further writes fail.
     ///
     /// # Errors
-    /// When the file system refuses.
+    /// Fails if the file system rejects the shutdown.
     pub fn power_off(&mut self) -> Result<()> {
         self.thaw();
         let root = File::open(&self.dir)?;
@@ -133,28 +133,28 @@ impl Disk {
         lost.context("shut the file system down")
     }
 
-    /// The disk as it is found when the power is back; nobody may use it meanwhile.
+    /// Remounts the disk after a power loss. No process may be using it.
     ///
     /// # Errors
-    /// When it cannot be mounted again.
+    /// Fails if it cannot be remounted.
     pub fn power_on(&mut self) -> Result<()> {
         self.unmount()?;
         self.mount()
     }
 
-    /// Leaves no room at all.
+    /// Fills all free space.
     ///
     /// # Errors
-    /// When it cannot be filled.
+    /// Fails if the filler file cannot be allocated.
     pub fn fill(&mut self) -> Result<()> {
         if self.frozen {
-            // Nobody can write to it, and who tries waits with it.
+            // Writing to a frozen file system would block this process too.
             return Ok(());
         }
         let filler = File::create(&self.filler)?;
         let mut length = fs::metadata(&self.image)?.len();
         let mut at = 0;
-        // Ever smaller pieces, until not one block is left.
+        // Allocate ever smaller pieces until no block is left.
         while length >= 4096 {
             match rustix::fs::fallocate(&filler, FallocateFlags::empty(), at, length) {
                 Ok(()) => at += length,
@@ -165,10 +165,10 @@ impl Disk {
         Ok(())
     }
 
-    /// Gives the room back.
+    /// Frees the space taken by [`fill`](Self::fill).
     pub fn empty(&mut self) {
-        // There may be no filler. To remove it is not enough at once: a process that is just being
-        // started has a copy of every open file until it runs its own program.
+        // The filler may not exist. Truncate it first, because unlinking does not free the space
+        // while a newly forked child still holds an inherited descriptor before its exec.
         let _ = File::options()
             .write(true)
             .open(&self.filler)
@@ -176,10 +176,10 @@ impl Disk {
         let _ = fs::remove_file(&self.filler);
     }
 
-    /// Writes and syncs wait from now on.
+    /// Blocks all writes and syncs.
     ///
     /// # Errors
-    /// When the file system refuses.
+    /// Fails if the file system cannot be frozen.
     pub fn freeze(&mut self) -> Result<()> {
         if !self.frozen {
             run("fsfreeze", &["--freeze"], &[&self.dir])?;
@@ -188,7 +188,7 @@ impl Disk {
         Ok(())
     }
 
-    /// They go on.
+    /// Unblocks writes and syncs.
     pub fn thaw(&mut self) {
         if self.frozen {
             let _ = run("fsfreeze", &["--unfreeze"], &[&self.dir]);
@@ -199,7 +199,7 @@ impl Disk {
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        // What is mounted goes with the namespace at the latest.
+        // If this fails, the mount disappears with the namespace.
         let _ = self.unmount();
     }
 }
@@ -219,7 +219,8 @@ mod tests {
     use super::*;
     use std::io::Write;
 
-    /// Needs a mount namespace of its own: `unshare -m` and root, else it says that it was skipped.
+    /// Needs root and its own mount namespace (`unshare -m`). Otherwise it is skipped with a
+    /// message.
     #[test]
     fn what_was_not_synced_is_lost_with_the_power() {
         let dir = std::env::temp_dir().join(format!("jepsen-disk-{}", std::process::id()));

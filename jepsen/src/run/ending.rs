@@ -1,4 +1,4 @@
-//! What is read when everything is healed: through a client, and from each broker alone.
+//! The final reads after healing: through a client, and from each broker directly.
 
 use std::sync::Arc;
 
@@ -17,9 +17,9 @@ use super::verdict::Verdict;
 use super::{Options, Run, TRANSFERRED, churn, letters, topics, transfers};
 use crate::history::{Kind, Op, ProcessId};
 
-/// Reads at the end of a run.
+/// The first process id of the final readers.
 const LAST_READER: ProcessId = 1_000;
-/// Replicas compared at the same time.
+/// The number of partitions compared concurrently.
 const AT_ONCE: usize = 16;
 
 /// Reads and compares all topics of the run.
@@ -34,7 +34,7 @@ pub async fn read_everything(options: &Options, nemesis: &Nemesis, verdict: &mut
     }
 }
 
-/// Reads all topics of the run through a client; what could not be read.
+/// Reads all topics of the run through a client, and returns the failures.
 pub async fn read_topics(
     options: &Options,
     run: &Arc<Run>,
@@ -63,7 +63,7 @@ pub async fn read_topics(
             _ => Reader(client).read_all(None).await,
         };
         if let Err(error) = read {
-            failures.push(format!("the final read: {error:#}"));
+            failures.push(format!("the final read failed: {error:#}"));
         }
     }
     if !options.workloads.contains("churn") {
@@ -80,13 +80,13 @@ pub async fn read_topics(
         anyhow::Ok(())
     };
     if let Err(error) = listed.await {
-        failures.push(format!("topics at the end: {error:#}"));
+        failures.push(format!("the final topic listing failed: {error:#}"));
     }
     failures
 }
 
-/// Partitions whose replicas differ: byte for byte, or, as each replica compacts by itself, where
-/// two of a compacted topic have an offset in common.
+/// Returns the partitions whose replicas differ. Replicas are compared byte for byte, except on a
+/// compacted topic. There each replica compacts independently, so only common offsets are compared.
 async fn compare_replicas(nemesis: &Nemesis, topic: &str, partitions: i32) -> Result<Vec<String>> {
     let admin = Admin::new(nemesis.run.client()).await?;
     let described = admin.describe_topic(topic).await?;

@@ -1,5 +1,5 @@
-//! The report as one page without any library: faults as bands, latency as dots, throughput as a
-//! line.
+//! Renders the report as a self-contained HTML page: faults as bands, latency as dots, throughput
+//! as a line.
 
 use std::fmt::Write as _;
 
@@ -9,10 +9,10 @@ use crate::history::Kind;
 
 const WIDTH: f64 = 1_200.0;
 const HEIGHT: f64 = 260.0;
-/// More dots than this say nothing more.
+/// More dots than this add no information.
 const DOTS_MAX: usize = 6_000;
 
-/// The whole page.
+/// The complete page.
 #[must_use]
 pub fn page(verdict: &Verdict, timed: &[Timed]) -> String {
     let colour = if verdict.is_valid() {
@@ -31,16 +31,14 @@ pub fn page(verdict: &Verdict, timed: &[Timed]) -> String {
         );
     }
     format!(
-        "<!doctype html><meta charset=utf-8><title>seed {seed}</title>\
-         <style>body{{font:14px sans-serif;margin:2em}}td{{padding:0 1em 0 0}}svg{{background:#fafafa;\
-         border:1px solid #ddd;margin:0 0 1em}}pre{{background:#f4f4f4;padding:1em;overflow:auto}}</style>\
-         <h1 style='color:{colour}'>seed {seed}: {word}</h1>\
-         <h2>Latency (log scale, 1 ms to 100 s)</h2>\
-         <p>Each dot ends an operation: blue a send, green a transaction, grey a poll, red of unknown end, \
-         orange aborted. Bands are faults.</p>{latency}\
-         <h2>Records a second</h2>{throughput}\
-         <h2>Faults</h2><table><tr><th>from s<th>to s<th>what</tr>{faults}</table>\
-         <h2>Verdict</h2><pre>{text}</pre>",
+        "<!doctype html><meta charset=utf-8><title>seed \
+         {seed}</title><style>body{{font:14px sans-serif;margin:2em}}td{{padding:0 1em 0 0}}svg{{background:#fafafa;border:1px solid #ddd;margin:0 0 1em}}pre{{background:#f4f4f4;padding:1em;overflow:auto}}</style><h1 \
+         style='color:{colour}'>seed {seed}: {word}</h1><h2>Latency (log scale, 1 ms to 100 \
+         s)</h2><p>Each dot is a completed operation: blue a send, green a transaction, grey a \
+         poll, red an unknown outcome, orange an abort. Bands are \
+         faults.</p>{latency}<h2>Records per \
+         second</h2>{throughput}<h2>Faults</h2><table><tr><th>from s<th>to \
+         s<th>fault</tr>{faults}</table><h2>Verdict</h2><pre>{text}</pre>",
         seed = verdict.seed,
         word = if verdict.is_valid() {
             "no anomaly"
@@ -89,7 +87,7 @@ fn frame(verdict: &Verdict, inside: &str) -> String {
 fn latency(verdict: &Verdict, timed: &[Timed]) -> String {
     let mut dots = String::new();
     let every = timed.len() / DOTS_MAX + 1;
-    // What went wrong is never thinned out.
+    // Failed and unknown operations are always drawn.
     let shown = timed
         .iter()
         .enumerate()
@@ -140,8 +138,8 @@ fn throughput(verdict: &Verdict, timed: &[Timed]) -> String {
         let y = if names[0] == "send" { 12 } else { 26 };
         let _ = write!(
             lines,
-            "<polyline points='{points}' fill=none stroke='{colour}' />\
-             <text x=4 y={y} font-size=11 fill='{colour}'>{word}: most {most}/s</text>"
+            "<polyline points='{points}' fill=none stroke='{colour}' /><text x=4 y={y} \
+             font-size=11 fill='{colour}'>{word}: peak {most}/s</text>"
         );
     }
     frame(verdict, &lines)

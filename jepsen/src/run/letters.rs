@@ -1,4 +1,4 @@
-//! The dead letters of a queue, as they are when nothing more happens.
+//! Reads a share group's dead letters at the end of a run.
 
 use std::time::Duration;
 
@@ -12,19 +12,19 @@ use super::queue::{DELIVERY_LIMIT, GROUP};
 use crate::check::{self, Anomaly};
 use crate::history::{Kind, Letter, Op};
 
-/// A broker that could not write a letter tries again after ever longer pauses.
+/// Generous, because a broker retries a failed dead-letter write with exponential backoff.
 const WRITE_LIMIT: Duration = Duration::from_secs(45);
 const READ_LIMIT: Duration = Duration::from_secs(30);
 
-/// Reads all of them, again and again until none is missing or there was enough time for all.
+/// Reads all dead letters, repeating until none is missing or the timeout expires.
 ///
 /// # Errors
-/// When they cannot be read, or do not say what they are of.
+/// Fails if they cannot be read or lack their origin headers.
 pub async fn read(client: &Client) -> Result<()> {
     let deadline = Instant::now() + WRITE_LIMIT;
     loop {
         let all = timeout(READ_LIMIT, read_once(client)).await;
-        let letters = all.context("dead letters are not readable in time")??;
+        let letters = all.context("timed out reading the dead letters")??;
         let op = Op::Buried {
             group: GROUP.to_owned(),
             limit: DELIVERY_LIMIT,
@@ -70,7 +70,7 @@ async fn read_once(client: &Client) -> Result<Vec<Letter>> {
     Ok(letters)
 }
 
-/// What the headers of KIP-1191 say.
+/// Parses the KIP-1191 headers.
 fn letter(record: &ConsumerRecord) -> Result<Letter> {
     let header = |name: &str| {
         let name = format!("__dlq.errors.{name}");

@@ -1,6 +1,8 @@
-//! Moves replicas, empties brokers and takes leadership from them, while other faults strike.
+//! Faults that reassign replicas, decommission brokers and put them into maintenance, concurrently
+//! with other faults.
 //!
-//! What is asked for may be lost with the broker that was asked: nobody insists before the end.
+//! A request may be lost with the broker that received it. It is not retried until the end of the
+//! run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,24 +14,24 @@ use tokio::time::{Instant, sleep, timeout};
 use super::Run;
 use super::random::Random;
 
-/// How long one thing that is asked for may take.
+/// The timeout of one admin request.
 const ASK_LIMIT: Duration = Duration::from_secs(3);
-/// After the last healing all moves must have ended by then.
+/// All reassignments must finish within this time after the final healing.
 const SETTLE_LIMIT: Duration = Duration::from_secs(90);
 const DRAIN: &str = "broker.decommission";
 const MAINTENANCE: &str = "broker.maintenance";
 const REPLICAS_MIN: u64 = 2;
 const REPLICAS_MAX: u64 = 4;
 
-/// What was asked for and is to be taken back.
+/// Tracks the broker settings that must be reverted.
 pub struct Members {
-    /// Partitions that may move.
+    /// The partitions that may be reassigned.
     partitions: Vec<TopicPartition>,
     set: BTreeSet<(i32, &'static str)>,
 }
 
 impl Members {
-    /// Of topics with their numbers of partitions.
+    /// `topics` has each topic's name and partition count.
     #[must_use]
     pub fn new(topics: &[(&str, i32)]) -> Self {
         let partitions = topics
@@ -41,8 +43,8 @@ impl Members {
         }
     }
 
-    /// Begins moves of a third of the partitions to some of the brokers that are there, and cancels
-    /// others.
+    /// Reassigns about a third of the partitions to random brokers among `present`, and cancels
+    /// some other reassignments.
     pub async fn move_some(&self, run: &Run, seed: u64, here: &[i32]) {
         let mut random = Random::new(seed);
         let mut targets = BTreeMap::new();
@@ -58,7 +60,7 @@ impl Members {
             let admin = Admin::new(run.client()).await?;
             admin.alter_reassignments(&targets).await
         };
-        // Whoever is asked may be dead, and what is to be cancelled may not move.
+        // Errors are expected: the broker may be down, or there may be no reassignment to cancel.
         let _ = timeout(ASK_LIMIT, ask).await;
     }
 
@@ -71,13 +73,13 @@ impl Members {
     }
 
     async fn set(&mut self, run: &Run, broker: i32, setting: &'static str) {
-        // Even an answer that never came may have changed it.
+        // The setting may be applied even if no response arrives.
         self.set.insert((broker, setting));
         let change = ConfigChange::Set(setting.to_owned(), "true".to_owned());
         let _ = timeout(ASK_LIMIT, alter(run, broker, change)).await;
     }
 
-    /// Takes back what was set; what cannot be reached is kept for the next time.
+    /// Reverts the settings. Those that fail are kept for the next call.
     pub async fn undo(&mut self, run: &Run) {
         for (broker, setting) in std::mem::take(&mut self.set) {
             let change = ConfigChange::Delete(setting.to_owned());
@@ -88,10 +90,10 @@ impl Members {
         }
     }
 
-    /// Waits until nothing moves and all is taken back.
+    /// Waits until no reassignment is in progress and all settings are reverted.
     ///
     /// # Errors
-    /// When that takes too long.
+    /// Fails on timeout.
     pub async fn settle(&mut self, run: &Run) -> Result<()> {
         let deadline = Instant::now() + SETTLE_LIMIT;
         let mut quiet = 0;
@@ -105,12 +107,12 @@ impl Members {
             let left = match &moving {
                 Ok(Ok(moving)) => format!("{moving:?}"),
                 Ok(Err(error)) => format!("{error:#}"),
-                Err(_) => "no answer".to_owned(),
+                Err(_) => "no response".to_owned(),
             };
             let done =
                 matches!(&moving, Ok(Ok(moving)) if moving.is_empty()) && self.set.is_empty();
             quiet = if done { quiet + 1 } else { 0 };
-            ensure!(Instant::now() < deadline, "not ended in time: {left}");
+            ensure!(Instant::now() < deadline, "did not finish in time: {left}");
             sleep(Duration::from_secs(1)).await;
         }
         Ok(())
@@ -134,5 +136,5 @@ async fn alter(run: &Run, broker: i32, change: ConfigChange) -> Result<()> {
     let admin = Admin::new(run.client()).await?;
     let resource = ConfigResource::Broker(broker);
     let altered = admin.alter_configs(&resource, &[change], false).await;
-    altered.with_context(|| format!("settings of broker {broker}"))
+    altered.with_context(|| format!("alter the settings of broker {broker}"))
 }

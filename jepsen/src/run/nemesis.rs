@@ -1,4 +1,4 @@
-//! Does what the schedule says, and undoes it.
+//! Injects the scheduled faults and heals them.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -23,40 +23,40 @@ use super::random::Random;
 use super::recorder::{Recorder, Span};
 use super::schedule::{Fault, Step, Who};
 
-/// A broker whose disk fails must have ended by then.
+/// A broker whose disk fails must exit within this time.
 const END_LIMIT: Duration = Duration::from_secs(10);
 
-/// A broker that joins is usually a voter of the metadata group after this.
+/// A joining broker is usually a voter of the metadata Raft group after this time.
 const JOIN_TIME: Duration = Duration::from_secs(2);
 const CRASHES_DURING_MOVES: usize = 3;
 
-/// A narrow link: a few requests a second of the size the writers make.
+/// A slow link that carries a few of the writers' requests per second.
 const NARROW: &str = "tbf rate 400kbit burst 16kb latency 400ms";
 
 /// The brokers and the network between them.
 pub struct Nemesis {
     pub run: Arc<Run>,
     pub recorder: Arc<Recorder>,
-    /// Before the network, so that they end first.
+    /// Declared before the network, so that they are dropped first.
     pub brokers: Vec<Process>,
     pub network: Network,
     pub peer: Peer,
     pub topic: String,
     pub members: Members,
-    /// Brokers whose disk is off.
+    /// Brokers whose disk is powered off.
     pub off: BTreeSet<i32>,
-    /// How many loops make the machine busy, and those that do.
+    /// The number of spin loops for the `busy` fault. `busy` holds them while they run.
     pub busy_loops: usize,
     pub busy: Option<Busy>,
-    /// What a fault should have led to, and did not.
+    /// Expected reactions to a fault that did not occur.
     pub failures: Vec<String>,
 }
 
 impl Nemesis {
-    /// Starts every broker that does not run.
+    /// Starts every broker that is not running.
     ///
     /// # Errors
-    /// When one cannot be started.
+    /// Fails if one cannot be started.
     pub fn start_all(&mut self) -> Result<()> {
         for broker in &mut self.brokers {
             broker.start(&self.peer)?;
@@ -64,7 +64,7 @@ impl Nemesis {
         Ok(())
     }
 
-    /// Of the brokers' Kafka listeners.
+    /// The addresses of the brokers' Kafka listeners.
     #[must_use]
     pub fn addresses(&self) -> Vec<String> {
         let addresses = self.brokers.iter().map(|broker| broker.address.clone());
@@ -90,16 +90,16 @@ impl Nemesis {
         }
     }
 
-    /// One step of the schedule, healed at its end.
+    /// Runs one step of the schedule and heals its faults.
     ///
     /// # Errors
-    /// When the network cannot be changed, or a broker ended by itself.
+    /// Fails if the network cannot be changed or a broker exited unexpectedly.
     pub async fn step(&mut self, step: &Step) -> Result<()> {
         sleep(Duration::from_millis(step.quiet_ms)).await;
         for broker in &mut self.brokers {
             ensure!(
                 broker.away || broker.is_running(),
-                "broker {} ended by itself, see its log",
+                "broker {} exited unexpectedly; see its log",
                 broker.id
             );
         }
@@ -177,7 +177,7 @@ impl Nemesis {
                 return Ok(Vec::new());
             }
             Fault::MoveCrash(seed) => return self.crash_during_moves(seed).await,
-            // One that has not joined yet cannot be told anything.
+            // A broker that has not joined yet cannot be configured.
             Fault::Drain(id) | Fault::Maintenance(id) if self.broker(id).away => {
                 return Ok(Vec::new());
             }
@@ -191,7 +191,7 @@ impl Nemesis {
             }
         };
         let struck = self.resolve(who).await;
-        // The power of all goes in one moment.
+        // All disks lose power at the same moment.
         if let Fault::PowerLoss(_) | Fault::DiskError(_) = fault {
             for id in &struck {
                 self.broker(*id).disk_off()?;
@@ -221,7 +221,7 @@ impl Nemesis {
 
     fn disk(&mut self, id: i32) -> Result<&mut Disk> {
         let disk = self.broker(id).disk.as_mut();
-        disk.context("the broker has no disk of its own")
+        disk.context("the broker has no dedicated disk")
     }
 
     async fn restart(&mut self, id: i32) -> Result<()> {
@@ -230,7 +230,8 @@ impl Nemesis {
         }
         let peer = self.peer.clone();
         let broker = self.broker(id);
-        // A paused one would not hear it, and one that waits for its disk cannot stop.
+        // A paused broker would not handle the signal, and one that is blocked on its disk cannot
+        // stop.
         broker.signal(Signal::CONT);
         if let Some(disk) = &mut broker.disk {
             disk.thaw();
@@ -238,13 +239,16 @@ impl Nemesis {
         broker.signal(Signal::TERM);
         let deadline = Instant::now() + peer.stop_limit();
         while broker.is_running() {
-            ensure!(Instant::now() < deadline, "broker {id} does not stop");
+            ensure!(
+                Instant::now() < deadline,
+                "broker {id} did not stop in time"
+            );
             sleep(Duration::from_millis(20)).await;
         }
         broker.start(&peer)
     }
 
-    /// The brokers that are in the cluster.
+    /// The brokers that have joined the cluster.
     fn present(&self) -> Vec<i32> {
         let present = self.brokers.iter().filter(|broker| !broker.away);
         present.map(|broker| broker.id).collect()
@@ -281,7 +285,7 @@ impl Nemesis {
         id: i32,
         damage: fn(&Path, &mut Random) -> Result<Vec<String>>,
     ) -> Result<()> {
-        // One that has not joined yet has nothing.
+        // A broker that has not joined yet has no data.
         if self.off.contains(&id) || self.broker(id).away {
             return Ok(());
         }
@@ -310,7 +314,7 @@ impl Nemesis {
         broker.start(&peer)
     }
 
-    /// Stops the disks of these brokers for a moment, and lets them go on for a shorter one.
+    /// Freezes the disks of these brokers briefly, then thaws them for a shorter time.
     async fn hesitate(&mut self, slow: &[i32]) -> Result<()> {
         let on: Vec<i32> = slow
             .iter()
@@ -328,16 +332,16 @@ impl Nemesis {
         Ok(())
     }
 
-    /// A broker whose disk fails must not go on.
+    /// Checks that brokers whose disk failed have exited.
     async fn expect_end(&mut self) {
         let deadline = Instant::now() + END_LIMIT;
         for id in self.off.clone() {
-            // One that is paused as well could not.
+            // A broker that is also paused could not exit.
             self.broker(id).signal(Signal::CONT);
             while self.broker(id).is_running() {
                 if Instant::now() > deadline {
                     self.failures
-                        .push(format!("broker {id} goes on although its disk fails"));
+                        .push(format!("broker {id} kept running after its disk failed"));
                     break;
                 }
                 sleep(Duration::from_millis(20)).await;
@@ -357,18 +361,18 @@ impl Nemesis {
         Ok(leader)
     }
 
-    /// Waits until replicas have stopped moving, at the end.
+    /// Waits at the end of the run until all reassignments have finished.
     pub async fn settle(&mut self) {
         self.members.undo(&self.run).await;
         if let Err(error) = self.members.settle(&self.run).await {
-            self.failures.push(format!("moves of replicas: {error:#}"));
+            self.failures.push(format!("reassignments: {error:#}"));
         }
     }
 
-    /// Undoes everything; replicas that move go on.
+    /// Heals all faults. Reassignments in progress continue.
     ///
     /// # Errors
-    /// When a broker cannot be started.
+    /// Fails if a broker cannot be started.
     pub async fn heal(&mut self) -> Result<()> {
         self.busy = None;
         self.network.heal();

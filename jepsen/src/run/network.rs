@@ -1,37 +1,38 @@
-//! One host a broker: network namespaces on a bridge, and cuts between any two hosts, one way each.
+//! One host per broker, as network namespaces on a bridge, with one-way partitions between any two
+//! hosts.
 //!
-//! A cut is a wrong neighbour entry: frames leave for a hardware address that nobody has, so they
-//! are lost in silence, as in a switch that has failed. Nothing but `ip` is needed, neither
-//! iptables nor nftables. The clients' host is this process's own namespace, at address 254.
+//! A cut is a wrong neighbour entry: frames go to an unused MAC address and are dropped silently,
+//! as by a failed switch. This needs only `ip`, not iptables or nftables. The clients run in this
+//! process's own namespace, at host address 254.
 
 use std::fmt::Write as _;
 use std::process::{self, Command};
 
 use anyhow::{Context, Result, bail, ensure};
 
-/// A hardware address that no host has.
+/// A MAC address that no host has.
 const NOBODY: &str = "02:00:00:00:00:fe";
-/// What a lossy link does, where the kernel has the discipline for it.
+/// The lossy link's queueing discipline, if the kernel has `netem`.
 const NETEM: &str = "netem delay 40ms 30ms loss 5% duplicate 3% reorder 20%";
-/// Of what a lossy link is given: lost, given twice, and sent through a queue that is overtaken by
-/// the rest.
+/// The fractions of frames that the fallback lossy link drops, duplicates, and reorders through a
+/// slow queue.
 const LOST: f64 = 0.05;
 const TWICE: f64 = 0.03;
 const LATE: f64 = 0.10;
-/// Of that queue; it holds eight frames.
+/// The rate of that slow queue, which holds eight frames.
 const LATE_RATE: &str = "1mbit";
-/// Of a whole link of these machines, in effect without a limit.
+/// A rate that is effectively unlimited.
 const WHOLE_RATE: &str = "10gbit quantum 60000";
 
 /// One end of a cut.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Host {
-    /// Brokers count from 1.
+    /// Broker ids start at 1.
     Broker(i32),
     Clients,
 }
 
-/// The namespaces of one run; all are removed when it is dropped.
+/// The namespaces of one run, removed on drop.
 pub struct Network {
     tag: String,
     subnet: String,
@@ -39,10 +40,11 @@ pub struct Network {
 }
 
 impl Network {
-    /// One namespace a broker, joined by a bridge on which this process has an address as well.
+    /// Creates one namespace per broker, joined by a bridge on which this process also has an
+    /// address.
     ///
     /// # Errors
-    /// Without root or `ip`, with what is missing.
+    /// Fails without root or `ip`, naming what is missing.
     pub fn create(brokers: i32) -> Result<Self> {
         ensure!(
             rustix::process::geteuid().is_root(),
@@ -82,13 +84,13 @@ impl Network {
         Ok(())
     }
 
-    /// The namespace of a broker, as `ip netns` knows it.
+    /// The name of a broker's namespace for `ip netns`.
     #[must_use]
     pub fn namespace(&self, id: i32) -> String {
         format!("{}b{id}", self.tag)
     }
 
-    /// Where a host is reached.
+    /// The IP address of a host.
     #[must_use]
     pub fn address(&self, host: Host) -> String {
         match host {
@@ -102,7 +104,7 @@ impl Network {
         (1..=self.brokers).map(Host::Broker).chain([Host::Clients])
     }
 
-    /// How to say `ip` where a host is, and what its interface is called.
+    /// The `ip` arguments that select a host's namespace, and the name of its interface.
     fn at(&self, host: Host) -> (String, &str) {
         match host {
             Host::Broker(id) => (format!("-n {} ", self.namespace(id)), "eth0"),
@@ -110,10 +112,10 @@ impl Network {
         }
     }
 
-    /// From now on nothing that `from` sends reaches `to`.
+    /// Drops all traffic from `from` to `to`.
     ///
     /// # Errors
-    /// When `ip` refuses.
+    /// Fails if `ip` fails.
     pub fn cut(&self, from: Host, to: Host) -> Result<()> {
         let (at, device) = self.at(from);
         let address = self.address(to);
@@ -122,29 +124,29 @@ impl Network {
         ))
     }
 
-    /// Undoes every cut and every slow link.
+    /// Removes all cuts and traffic shaping.
     pub fn heal(&self) {
         for from in self.hosts() {
             let (at, device) = self.at(from);
             for to in self.hosts().filter(|to| *to != from) {
                 let address = self.address(to);
-                // Fails where there is no entry; one that was learnt is learnt again.
+                // Fails if there is no entry. A dynamic entry is simply learnt again.
                 let _ = ip(&format!("{at}neigh del {address} dev {device}"));
             }
         }
         for id in 1..=self.brokers {
             let name = self.namespace(id);
-            // Fails where there was none.
+            // Fails if there is no queueing discipline.
             if run("tc", &format!("-n {name} qdisc del dev eth0 root")).is_ok() {
                 let _ = ip(&format!("-n {name} link set eth0 gso_max_segs 65535"));
             }
         }
     }
 
-    /// Shapes what a broker sends: `how` is a queueing discipline as `tc` knows it.
+    /// Shapes a broker's outgoing traffic. `qdisc` is a queueing discipline in `tc` syntax.
     ///
     /// # Errors
-    /// When the kernel has no such discipline.
+    /// Fails if the kernel lacks that discipline.
     pub fn shape(&self, id: i32, how: &str) -> Result<()> {
         let name = self.namespace(id);
         run(
@@ -153,17 +155,17 @@ impl Network {
         )
     }
 
-    /// Has a part of what a broker sends lost, doubled, and overtaken by the rest.
+    /// Drops, duplicates and reorders some of a broker's outgoing frames.
     ///
     /// # Errors
-    /// When the kernel has neither `netem` nor the disciplines and classifiers that can be put
-    /// together to the same.
+    /// Fails if the kernel has neither `netem` nor the disciplines and classifiers for the
+    /// fallback.
     pub fn make_lossy(&self, id: i32) -> Result<()> {
         if self.shape(id, NETEM).is_ok() {
             return Ok(());
         }
         let (tag, name) = (&self.tag, self.namespace(id));
-        // What is doubled goes to the bridge by a way of its own, on which nothing comes back.
+        // Duplicates reach the bridge through a separate, send-only link.
         if ip(&format!("-n {name} link show eth1")).is_err() {
             let way = format!("{tag}w{id}");
             ip(&format!(
@@ -175,9 +177,10 @@ impl Network {
             ))?;
             ip(&format!("-n {name} link set eth1 up arp off"))?;
         }
-        // Frame by frame, not what will be cut into frames later.
+        // Disable segmentation offload, so that the filters see individual frames.
         ip(&format!("-n {name} link set eth0 gso_max_segs 1"))?;
-        // Whatever there was; an htb is not replaced by another one. Fails where there was nothing.
+        // Delete the current discipline first, because one htb cannot replace another. Fails if
+        // there is none.
         let _ = run("tc", &format!("-n {name} qdisc del dev eth0 root"));
         self.shape(id, "handle 1: htb default 10")?;
         let tc = |what: &str| run("tc", &format!("-n {name} {what}"));
@@ -204,10 +207,10 @@ impl Network {
         filter(3, LATE, "flowid 1:20")
     }
 
-    /// Whether links can be made lossy.
+    /// Checks that links can be made lossy.
     ///
     /// # Errors
-    /// What the kernel lacks.
+    /// Names the kernel feature that is missing.
     pub fn check_lossy(&self) -> Result<()> {
         let made = self.make_lossy(1);
         self.heal();
@@ -215,9 +218,9 @@ impl Network {
     }
 }
 
-/// A classic BPF program, as `tc` takes it, that matches a share of all frames.
+/// A classic BPF program in `tc` syntax that matches a random fraction of all frames.
 fn by_chance(share: f64) -> String {
-    /// Where the kernel's random number is read (`SKF_AD_OFF + SKF_AD_RANDOM`).
+    /// The offset that yields a random number (`SKF_AD_OFF + SKF_AD_RANDOM`).
     const RANDOM: u32 = -0x1000_i32 as u32 + 56;
     const LOAD: u32 = 0x20;
     const AT_LEAST: u32 = 0x35;
@@ -232,7 +235,8 @@ fn by_chance(share: f64) -> String {
 impl Drop for Network {
     fn drop(&mut self) {
         for id in 1..=self.brokers {
-            // Sockets of killed brokers may hold the namespace for minutes; its link goes at once.
+            // Sockets of killed brokers may keep the namespace alive for minutes, so delete its
+            // links explicitly.
             let _ = ip(&format!("link del {}v{id}", self.tag));
             let _ = ip(&format!("link del {}w{id}", self.tag));
             let _ = ip(&format!("netns del {}", self.namespace(id)));
@@ -241,7 +245,7 @@ impl Drop for Network {
     }
 }
 
-/// Removes what a run left that was killed.
+/// Removes the namespaces and bridges left by killed runs.
 fn remove_stale() -> Result<()> {
     let listed = Command::new("ip").args(["netns", "list"]).output();
     let listed = listed.context("run ip: install iproute2")?;
@@ -301,12 +305,13 @@ mod tests {
 
     const SENT: u32 = 3_000;
 
-    /// What comes of `sent` numbered datagrams from broker 1, in the order in which it comes.
+    /// Sends `sent` numbered datagrams from broker 1, and returns the received numbers in arrival
+    /// order.
     fn datagrams(network: &Network, sent: u32) -> Vec<u32> {
         let address = network.address(Host::Clients);
         let here = UdpSocket::bind((address.as_str(), 0)).expect("a socket");
         here.set_read_timeout(Some(Duration::from_secs(1)))
-            .expect("a limit");
+            .expect("a timeout");
         let to = here.local_addr().expect("an address");
         let namespace = format!("/run/netns/{}", network.namespace(1));
         let sender = std::thread::spawn(move || {
@@ -331,7 +336,7 @@ mod tests {
                     datagram[2],
                     datagram[3],
                 ])),
-                // On a busy machine the sender may have to wait.
+                // On a busy machine the sender may be delayed.
                 Err(_) if !sender.is_finished() => {}
                 Err(_) => break,
             }
@@ -357,8 +362,7 @@ mod tests {
             eprintln!("skipped: {error:#}");
             return;
         }
-        // The broker has to ask whose the address is, and asks again after a second when that is
-        // lost.
+        // Resolve the address first, because a lost ARP request is retried only after a second.
         assert_eq!(datagrams(&network, 1), [0]);
         network
             .shape(1, "tbf rate 400kbit burst 16kb latency 400ms")
@@ -370,8 +374,11 @@ mod tests {
         let different: BTreeSet<u32> = come.iter().copied().collect();
         let lost = SENT - different.len() as u32;
         assert!((30..600).contains(&lost), "{lost} lost");
-        assert!(come.len() > different.len(), "none came twice");
-        assert!(come.windows(2).any(|two| two[0] > two[1]), "all in order");
+        assert!(come.len() > different.len(), "no datagram was duplicated");
+        assert!(
+            come.windows(2).any(|two| two[0] > two[1]),
+            "no datagram was reordered"
+        );
         network.heal();
         assert_eq!(datagrams(&network, SENT), (0..SENT).collect::<Vec<_>>());
     }

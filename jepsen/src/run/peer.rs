@@ -1,4 +1,4 @@
-//! Whose brokers are tested: ours, or Apache Kafka's beside them.
+//! The system under test: Tidelog, or Apache Kafka for comparison.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,18 +12,18 @@ const KAFKA_CLUSTER_ID: &str = "dGlkZWxvZy1qZXBzZW4xMA";
 const KAFKA_PORT: u16 = 9092;
 const PEER_PORT: u16 = 9192;
 
-/// Where one broker is.
+/// The address and paths of one broker.
 pub struct Place<'a> {
     pub id: i32,
     pub host: &'a str,
-    /// Addresses of the hosts that form the cluster, broker 1 first.
+    /// The addresses of the hosts that form the cluster, starting with broker 1.
     pub seeds: &'a [String],
     pub data_dir: &'a Path,
     pub config_path: &'a Path,
 }
 
 impl Place<'_> {
-    /// Of the Kafka listener.
+    /// The address of the Kafka listener.
     #[must_use]
     pub fn address(&self) -> String {
         format!("{}:{KAFKA_PORT}", self.host)
@@ -36,34 +36,38 @@ impl Place<'_> {
     }
 }
 
-/// What is started.
+/// The broker implementation to run.
 #[derive(Clone, Debug)]
 pub enum Peer {
     Tidelog {
         binary: PathBuf,
     },
     Kafka {
-        /// The folder of its jars.
+        /// The directory of its jars.
         libs: PathBuf,
     },
 }
 
 impl Peer {
-    /// Apache Kafka from the folder that `KAFKA_LIBS` names.
+    /// Apache Kafka, from the directory that `KAFKA_LIBS` names.
     ///
     /// # Errors
-    /// When there is none.
+    /// Fails if there is no such directory.
     pub fn kafka() -> Result<Self> {
         let libs = std::env::var_os("KAFKA_LIBS").context(
-            "KAFKA_LIBS must name a folder with Apache Kafka's jars; `install_kafka` in \
-             tests/interop/kafka.sh gets them by Maven",
+            "KAFKA_LIBS must name a directory with Apache Kafka's jars; `install_kafka` in \
+             tests/interop/kafka.sh downloads them with Maven",
         )?;
         let libs = PathBuf::from(libs);
-        ensure!(libs.is_dir(), "KAFKA_LIBS: no folder {}", libs.display());
+        ensure!(
+            libs.is_dir(),
+            "KAFKA_LIBS: {} is not a directory",
+            libs.display()
+        );
         Ok(Self::Kafka { libs })
     }
 
-    /// In reports.
+    /// The name used in reports.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
@@ -72,23 +76,22 @@ impl Peer {
         }
     }
 
-    /// How long a clean stop may take.
+    /// How long a graceful shutdown may take.
     #[must_use]
     pub fn stop_limit(&self) -> Duration {
         match self {
-            // Of this it hands leadership over for 5 s; a busy machine does the rest.
+            // Leadership transfer takes up to 5 s. The rest allows for a busy machine.
             Peer::Tidelog { .. } => Duration::from_secs(60),
             Peer::Kafka { .. } => Duration::from_secs(120),
         }
     }
 
-    /// How long brokers may take to listen after they were started, before anything else is done to
-    /// them.
+    /// How long to wait for started brokers to listen before injecting the next fault.
     #[must_use]
     pub fn start_limit(&self) -> Duration {
         match self {
             Peer::Tidelog { .. } => Duration::ZERO,
-            // The machine may be busy, and its start takes seconds as it is.
+            // Kafka takes seconds to start even on an idle machine.
             Peer::Kafka { .. } => Duration::from_secs(90),
         }
     }
@@ -96,7 +99,7 @@ impl Peer {
     /// Writes the configuration.
     ///
     /// # Errors
-    /// When the file cannot be written.
+    /// Fails if the file cannot be written.
     pub fn configure(&self, place: &Place<'_>) -> Result<()> {
         let brokers = place.seeds.len().min(3);
         let (host, data_dir) = (place.host, place.data_dir.display());
@@ -104,7 +107,7 @@ impl Peer {
         let everybody = place.everybody();
         let text = match self {
             Peer::Tidelog { .. } => deployed(place),
-            // Its defaults, but for what three brokers need to be as safe as they can.
+            // Kafka's defaults, plus the settings that make three brokers as safe as possible.
             Peer::Kafka { .. } => format!(
                 "process.roles=broker,controller\nnode.id={id}\ncontroller.quorum.voters={everybody}\n\
                  listeners=PLAINTEXT://{address},CONTROLLER://{host}:{PEER_PORT}\n\
@@ -120,10 +123,10 @@ impl Peer {
         fs::write(place.config_path, text).context("write a broker's configuration")
     }
 
-    /// Whose arguments start the broker; makes what has to be there before the first start.
+    /// The command that starts the broker. Formats Kafka's storage before its first start.
     ///
     /// # Errors
-    /// When Kafka's storage cannot be formatted.
+    /// Fails if Kafka's storage cannot be formatted.
     pub fn command(&self, data_dir: &Path, config_path: &Path) -> Result<Command> {
         match self {
             Peer::Tidelog { binary } => {
@@ -154,15 +157,15 @@ impl Peer {
     }
 }
 
-/// The files that `docs/operations.md` puts on three hosts.
+/// The configuration files that `docs/operations.md` deploys to three hosts.
 const HOSTS: [&str; 3] = [
     include_str!("../../../deploy/hosts/broker-1.toml"),
     include_str!("../../../deploy/hosts/broker-2.toml"),
     include_str!("../../../deploy/hosts/broker-3.toml"),
 ];
 
-/// The file of a host, with what is different here; further brokers have those of the first ones
-/// once more.
+/// A host's deployed configuration with the test's overrides. Further brokers reuse the first three
+/// files.
 fn deployed(place: &Place<'_>) -> String {
     let file = HOSTS[(place.id - 1).rem_euclid(3) as usize];
     let text = |value: String| format!("\"{value}\"");
@@ -175,11 +178,11 @@ fn deployed(place: &Place<'_>) -> String {
             "default.replication.factor",
             place.seeds.len().min(3).to_string(),
         ),
-        // Sooner than in earnest, so that there is time for many of them.
+        // Shorter than in production, so that a run has time for many rebalances and lock expiries.
         ("group.initial.rebalance.delay.ms", "500".to_owned()),
         ("group.share.min.record.lock.duration.ms", "1000".to_owned()),
         ("journal.file.bytes", "8388608".to_owned()),
-        // All but one broker write every batch to its segment only.
+        // All brokers but one write every batch only to its segment.
         (
             "journal.reference.bytes",
             if place.id == 2 { "262144" } else { "1" }.to_owned(),
@@ -246,7 +249,7 @@ mod tests {
             names.sort_unstable();
             let all = names.len();
             names.dedup();
-            assert_eq!(names.len(), all, "twice: {written}");
+            assert_eq!(names.len(), all, "duplicate setting: {written}");
             assert!(!written.contains("10.0.0.1:"), "{written}");
         }
     }

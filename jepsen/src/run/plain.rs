@@ -1,7 +1,7 @@
-//! Producers without idempotence that have several requests under way, as many programs do.
+//! Non-idempotent producers with several requests in flight, as many applications use.
 //!
-//! Nothing but the broker keeps their records in order. Our own client has one request a partition
-//! under way then, so these speak to the brokers themselves.
+//! Only the broker keeps their records in order. Without idempotence, Tidelog's client sends one
+//! request per partition at a time, so these producers speak the protocol directly.
 
 use std::collections::VecDeque;
 use std::pin::pin;
@@ -30,32 +30,32 @@ use super::wire;
 use super::writers::next_value;
 use crate::history::{Kind, Op, Value};
 
-/// The last version that names topics by name.
+/// The last version that identifies topics by name.
 const VERSION: i16 = 12;
-/// As many requests as Kafka's producers have under way, unless they are told otherwise.
+/// The default number of in-flight requests of Kafka's producers.
 const UNDER_WAY_MAX: usize = 5;
-/// A connection that is silent for so long is given up.
+/// A connection without a response for this long is dropped.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
-/// Before what was refused is sent again.
+/// The backoff before resending a rejected batch.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// Pauses between two batches, in milliseconds: most follow the one before at once.
+/// Pauses between batches in milliseconds. Most batches follow immediately.
 const PAUSES_MS: [u64; 4] = [0, 0, 0, 60];
 
-/// One such producer.
+/// A non-idempotent, pipelining producer.
 pub struct PlainWriter(pub Client);
 
-/// What one request carries, for as long as it is not acknowledged.
+/// The unacknowledged contents of one request.
 struct Batch {
     values: Vec<Value>,
     bytes: Bytes,
     sent_ms: u64,
 }
 
-/// In the order in which they are to be in the log.
+/// In the intended log order.
 type Batches = VecDeque<Batch>;
 
 impl PlainWriter {
-    /// Appends to one partition until told to stop, and all is acknowledged.
+    /// Appends to one partition until stopped and everything is acknowledged.
     pub async fn append(self, partition: i32) {
         let mut random = Random::new(u64::from(self.0.process));
         let mut unsent = Batches::new();
@@ -72,8 +72,8 @@ impl PlainWriter {
         }
     }
 
-    /// Appends over one connection until there is nothing left to do, or the broker has refused
-    /// something and answered the rest.
+    /// Appends over one connection until there is nothing left to send, or the broker has rejected
+    /// a batch and responded to the rest.
     async fn converse(
         &self,
         partition: i32,
@@ -82,8 +82,8 @@ impl PlainWriter {
         random: &mut Random,
     ) -> Result<()> {
         let stream = timeout(ANSWER_LIMIT, self.connect(partition)).await;
-        let (reader, mut writer) = stream.context("no connection in time")??.into_split();
-        // A stream goes on with an answer of which it has read a part.
+        let (reader, mut writer) = stream.context("timed out connecting")??.into_split();
+        // A stream keeps a partially read response across `select!` iterations.
         let answers = stream::unfold((reader, 0), |(mut reader, id)| async move {
             let answer = wire::answer::<ProduceRequest>(&mut reader, VERSION, id).await;
             Some((answer, (reader, id + 1)))
@@ -118,7 +118,7 @@ impl PlainWriter {
         }
     }
 
-    /// A connection to the partition's leader.
+    /// Connects to the partition's leader.
     async fn connect(&self, partition: i32) -> Result<TcpStream> {
         let admin = Admin::new(self.0.config()).await?;
         let topic = admin.describe_topic(&self.0.topic).await?;
@@ -128,7 +128,7 @@ impl PlainWriter {
         let address = leader.context("no leader")?.address();
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
-        // What is given up is sent again, and should not arrive late as well.
+        // Reset on close, so that abandoned requests, which are resent, do not also arrive late.
         stream.set_zero_linger()?;
         Ok(stream)
     }
@@ -154,21 +154,24 @@ impl PlainWriter {
         let frame = wire::frame(&request, VERSION, id)?;
         batch.sent_ms = self.0.recorder.now_ms();
         self.event(Kind::Invoke, partition, &batch, Vec::new());
-        // Before it is written, as it may arrive although the connection fails.
+        // Record the batch before writing it, because it may arrive even if the write fails.
         under_way.push_back(batch);
         Ok(writer.write_all(&frame).await?)
     }
 
-    /// Whether the batch is in the log; it is to be sent again otherwise.
+    /// Whether the batch was appended. If not, it must be resent.
     fn is_acknowledged(
         &self,
         partition: i32,
         batch: &Batch,
         mut answer: ProduceResponse,
     ) -> Result<bool> {
-        let mut topic = answer.responses.pop().context("no topic in an answer")?;
+        let mut topic = answer
+            .responses
+            .pop()
+            .context("the response has no topic")?;
         let told = topic.partition_responses.pop();
-        let told = told.context("no partition in an answer")?;
+        let told = told.context("the response has no partition")?;
         if told.error_code != 0 {
             let code = ErrorCode(told.error_code);
             let error = format!("without idempotence: {code}");
@@ -204,7 +207,9 @@ async fn next_answer(
     answers: &mut (impl Stream<Item = Result<ProduceResponse>> + Unpin),
 ) -> Result<ProduceResponse> {
     let answer = timeout(ANSWER_LIMIT, answers.next()).await;
-    answer.context("no answer in time")?.context("no answer")?
+    answer
+        .context("timed out waiting for a response")?
+        .context("no response")?
 }
 
 fn new_batch(random: &mut Random) -> Result<Batch> {

@@ -13,20 +13,20 @@ use super::disk::Disk;
 use super::network::{Host, Network};
 use super::peer::{Peer, Place};
 
-/// A broker: where it is, and its process while it runs.
+/// A broker's paths and address, and its process while it runs.
 pub struct Process {
     pub id: i32,
-    /// Of its Kafka listener.
+    /// The address of its Kafka listener.
     pub address: String,
     pub log_path: PathBuf,
     pub data_dir: PathBuf,
-    /// When it has one of its own.
+    /// Its dedicated disk, if any.
     pub disk: Option<Disk>,
-    /// When its clock can be moved.
+    /// Its adjustable clock, if any.
     pub clock: Option<Clock>,
-    /// It is not there yet: starting it does nothing.
+    /// The broker has not joined yet, so starting it does nothing.
     pub away: bool,
-    /// Parts of its log, in bytes, that were written while its disk failed.
+    /// Byte ranges of its log that were written while its disk was failing.
     pub log_off: Vec<Range<usize>>,
     namespace: String,
     config_path: PathBuf,
@@ -34,11 +34,11 @@ pub struct Process {
 }
 
 impl Process {
-    /// A broker that is not started; its files go under `dir`. `seeds` is how many form the
-    /// cluster.
+    /// Configures a broker without starting it. Its files go under `dir`. `seeds` is the number of
+    /// brokers that form the cluster.
     ///
     /// # Errors
-    /// When its configuration cannot be written.
+    /// Fails if its configuration cannot be written.
     pub fn new(
         network: &Network,
         id: i32,
@@ -80,10 +80,10 @@ impl Process {
         })
     }
 
-    /// Starts it, unless it runs. It dies with this process.
+    /// Starts the broker unless it is running. It is killed when this process dies.
     ///
     /// # Errors
-    /// When it cannot be started.
+    /// Fails if it cannot be started.
     pub fn start(&mut self, peer: &Peer) -> Result<()> {
         if self.away || self.is_running() {
             return Ok(());
@@ -115,7 +115,7 @@ impl Process {
         Ok(())
     }
 
-    /// Whether the process lives (paused counts).
+    /// Whether the process is alive, even if paused.
     pub fn is_running(&mut self) -> bool {
         let running = self
             .child
@@ -127,46 +127,46 @@ impl Process {
         running
     }
 
-    /// Sends a signal, if it runs.
+    /// Sends a signal if the process is running.
     pub fn signal(&self, signal: Signal) {
         if let Some(child) = &self.child {
-            // It may have ended this moment.
+            // The process may have just exited.
             let _ = kill_process(Pid::from_child(child), signal);
         }
     }
 
-    /// Its clock is this many seconds off from now on, if it can be moved.
+    /// Sets the broker's clock offset in seconds, if its clock is adjustable.
     ///
     /// # Errors
-    /// When it cannot be told.
+    /// Fails if the offset file cannot be written.
     pub fn set_clock(&self, seconds: i64) -> Result<()> {
         self.clock
             .as_ref()
             .map_or(Ok(()), |clock| clock.set(seconds))
     }
 
-    /// How long its log is.
+    /// The length of its log file.
     #[must_use]
     pub fn log_bytes(&self) -> usize {
         fs::metadata(&self.log_path).map_or(0, |log| log.len() as usize)
     }
 
-    /// Its disk fails from now on.
+    /// Makes the broker's disk fail.
     ///
     /// # Errors
-    /// When it has none of its own, or the file system refuses.
+    /// Fails if the broker has no dedicated disk or the file system rejects the shutdown.
     pub fn disk_off(&mut self) -> Result<()> {
         let from = self.log_bytes();
         self.log_off.push(from..usize::MAX);
         let disk = self.disk.as_mut();
-        disk.context("the broker has no disk of its own")?
+        disk.context("the broker has no dedicated disk")?
             .power_off()
     }
 
-    /// Kills it, if it lives, and gives it its disk back.
+    /// Kills the broker if it is alive, and remounts its disk.
     ///
     /// # Errors
-    /// When the disk cannot be mounted.
+    /// Fails if the disk cannot be mounted.
     pub fn disk_on(&mut self) -> Result<()> {
         self.kill();
         let until = self.log_bytes();
@@ -174,13 +174,12 @@ impl Process {
             off.end = off.end.min(until);
         }
         let disk = self.disk.as_mut();
-        disk.context("the broker has no disk of its own")?
-            .power_on()
+        disk.context("the broker has no dedicated disk")?.power_on()
     }
 
-    /// kill -9, and waits until it is gone.
+    /// Sends SIGKILL and waits for the process to exit.
     pub fn kill(&mut self) {
-        // Nobody can be killed while it waits for a frozen disk.
+        // A process that is blocked on a frozen disk cannot be killed.
         if let Some(disk) = &mut self.disk {
             disk.thaw();
         }

@@ -1,5 +1,5 @@
-//! Members of a share group, who take records of a queue and accept, give back, reject, keep and
-//! forget them.
+//! The `queue` workload: share group members that acquire records and accept, release, reject,
+//! renew or abandon them.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,41 +18,41 @@ use crate::history::{Key, Kind, Op, Settled, Taken, Value};
 
 /// The topic whose records are jobs.
 pub(super) const QUEUE: &str = "queue";
-/// Where those go that nobody could do.
+/// The dead-letter topic.
 pub(super) const DEAD_LETTERS: &str = "dlq.queue";
-/// Who does them.
+/// The share group.
 pub(super) const GROUP: &str = "workers";
-/// Members for each partition of the topic; each takes from all partitions of one leader.
+/// Members per partition. Each fetches from all partitions of one leader.
 pub(super) const MEMBERS: i32 = 2;
 
-/// Deliveries after which a record is given up.
+/// The delivery count limit.
 pub(super) const DELIVERY_LIMIT: i64 = 5;
-/// As long as many a fault.
+/// The lock duration, comparable to that of many faults.
 const LOCK: Duration = Duration::from_secs(3);
-/// Before a record that was given back comes again, at most.
+/// The maximum redelivery backoff.
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
-/// A member that gets nothing for this long knows that nothing is left. It exceeds the lock, the
-/// backoff, and the four seconds by which the fifth broker delays a final delivery.
+/// A member that receives nothing for this long knows that the queue is drained. It exceeds the
+/// lock, the backoff, and the four seconds by which the fifth broker delays a final delivery.
 const QUIET: Duration = Duration::from_millis(8_500);
-/// A queue must be empty this long after it was last written to.
+/// The queue must be drained this long after the last write.
 const DRAIN_LIMIT: Duration = Duration::from_secs(36);
-/// A connection that is silent for so long is given up.
+/// A connection without a response for this long is dropped.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 
-/// Of these numbers, jobs that nobody can do, and that members know as such.
+/// Multiples of the first value are always released, and multiples of the second always rejected.
 const HOPELESS: Value = 53;
 const REFUSED: Value = 59;
 
-/// Kafka's INVALID_RECORD_STATE: the record is not the member's, and nothing was changed.
+/// Kafka's INVALID_RECORD_STATE: the member has not acquired the record, and nothing was changed.
 const NOT_ITS: ErrorCode = ErrorCode(121);
 
-/// Sessions are told apart over all members.
+/// Session numbers are unique across all members.
 static NEXT_SESSION: AtomicU64 = AtomicU64::new(1);
 
-/// Gives the group its settings.
+/// Configures the share group.
 ///
 /// # Errors
-/// When brokers do not take them.
+/// Fails if the brokers reject the settings.
 pub(super) async fn configure(run: &Run) -> Result<()> {
     let settings = [
         ("share.auto.offset.reset", "earliest".to_owned()),
@@ -72,19 +72,19 @@ pub(super) async fn configure(run: &Run) -> Result<()> {
     let admin = Admin::new(run.client()).await?;
     let group = ConfigResource::Group(GROUP.to_owned());
     admin.alter_configs(&group, &changes, false).await?;
-    // Members here take records without joining. Whoever joins asks for a coordinator first, and with
-    // the first question brokers make the topic that it needs.
+    // These members fetch without joining the group. A joining member would look up the coordinator
+    // first, which creates the offsets topic, so trigger that here.
     admin.group_offsets(GROUP).await?;
     Ok(())
 }
 
-/// What a member does with a record that it was given.
+/// What a member does with an acquired record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
     Say(Settled),
-    /// It takes longer than the lock lasts.
+    /// Renews the lock, as if processing took longer than the lock lasts.
     Renew,
-    /// The member does nothing, until the lock ends.
+    /// Does nothing, so that the lock expires.
     Forget,
 }
 
@@ -104,29 +104,29 @@ fn fate(value: Value, is_last: bool, random: &mut Random) -> Fate {
     }
 }
 
-/// One member.
+/// One member of the share group.
 pub struct Member {
     client: Client,
-    /// The partition whose leader it goes to.
+    /// The partition whose leader the member connects to.
     home: i32,
     random: Random,
-    /// By when nothing may be left, once nothing new is written.
+    /// The drain deadline, set once the writers have stopped.
     deadline: Option<Instant>,
-    /// A connection that it has given up, and the broker may not have noticed.
+    /// An abandoned session whose connection the broker may still consider open.
     former: Option<ShareSession>,
 }
 
-/// What a member does after a round of questions and answers.
+/// What a member does after a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Next {
     Ask,
-    /// Says what it has done apart from the next question.
+    /// Acknowledges in a separate request.
     Say,
-    /// Says it and leaves.
+    /// Acknowledges and closes the session.
     Leave,
-    /// The connection breaks.
+    /// Drops the connection.
     Break,
-    /// It begins anew while the broker still has the connection.
+    /// Opens a new session while the old connection stays open.
     Forsake,
 }
 
@@ -142,15 +142,15 @@ impl Member {
         }
     }
 
-    /// Works until told to stop, and then until nothing is left.
+    /// Works until stopped, and then until the queue is drained.
     ///
     /// # Errors
-    /// When the queue does not become empty, or hands out what is not there.
+    /// Fails if the queue does not drain, or delivers offsets that have no record.
     pub async fn work(mut self) -> Result<()> {
         loop {
             self.check_deadline()?;
             let opened = timeout(ANSWER_LIMIT, self.open()).await;
-            match opened.context("no connection in time").flatten() {
+            match opened.context("timed out connecting").flatten() {
                 Ok(session) => {
                     if self.converse(session).await? {
                         return Ok(());
@@ -168,7 +168,10 @@ impl Member {
         }
         let now = Instant::now();
         if now > *self.deadline.get_or_insert(now + DRAIN_LIMIT) {
-            bail!("{} is not empty in {DRAIN_LIMIT:?}", self.key(self.home));
+            bail!(
+                "{} was not drained within {DRAIN_LIMIT:?}",
+                self.key(self.home)
+            );
         }
         Ok(())
     }
@@ -177,7 +180,7 @@ impl Member {
         key_of(&self.client.topic, partition)
     }
 
-    /// A session with the home partition's leader, for all that it leads.
+    /// Opens a session with the home partition's leader, for all partitions that it leads.
     async fn open(&mut self) -> Result<ShareSession> {
         let admin = Admin::new(self.client.config()).await?;
         let topic = admin.describe_topic(&self.client.topic).await?;
@@ -185,13 +188,13 @@ impl Member {
         let leader = leader.context("no leader")?;
         let brokers = admin.describe_cluster().await?.brokers;
         let broker = brokers.iter().find(|broker| broker.id == leader);
-        let address = broker.context("an unknown leader")?.address();
+        let address = broker.context("the leader is unknown")?.address();
         let stream: Box<dyn ByteStream> = match &self.client.run.connector {
             Some(connector) => connector.connect(&address).await?,
             None => {
                 let stream = TcpStream::connect(address).await?;
                 stream.set_nodelay(true)?;
-                // What is given up should not arrive late.
+                // Reset on close, so that abandoned requests do not arrive late.
                 stream.set_zero_linger()?;
                 Box::new(stream)
             }
@@ -206,7 +209,8 @@ impl Member {
         }))
     }
 
-    /// Whether nothing is left to do; else it is to go on in another session.
+    /// Runs one session. Returns true if the queue is drained, and false if a new session is
+    /// needed.
     async fn converse(&mut self, mut session: ShareSession) -> Result<bool> {
         let number = NEXT_SESSION.fetch_add(1, Ordering::Relaxed);
         let is_last = !self.client.goes_on();
@@ -220,8 +224,9 @@ impl Member {
             };
             say.clear();
             if let Some((_, code)) = answer.refused.first_key_value() {
-                // Most often it is led by another broker, who is to know what this member still has.
-                self.client.recorder.error(&format!("a queue: {code}"));
+                // Usually leadership has moved, and the new leader must know which records this
+                // member still holds.
+                self.client.recorder.error(&format!("share fetch: {code}"));
                 let stays = self.random.pick(&[Duration::ZERO, LOCK]);
                 leaves.get_or_insert_with(|| Instant::now() + stays);
             }
@@ -282,7 +287,7 @@ impl Member {
         }
     }
 
-    /// Fills in what is to be said of records, and returns those that need more time.
+    /// Adds the acknowledgements for `taken` to `acks`, and returns the renewals.
     fn decide(&mut self, taken: &BTreeMap<i32, Vec<Taken>>, is_last: bool, say: &mut Said) -> Said {
         let mut renewed = Said::new();
         for (partition, records) in taken {
@@ -299,7 +304,8 @@ impl Member {
         renewed
     }
 
-    /// Asks for records, and says what has become of others. None when the session is over.
+    /// Fetches records and sends the pending acknowledgements. Returns `None` if the session has
+    /// failed.
     async fn ask(
         &mut self,
         session: &mut ShareSession,
@@ -315,7 +321,7 @@ impl Member {
         self.settled(number, Kind::Invoke, say, 0);
         self.took(number, Kind::Invoke, 0, &BTreeMap::new());
         let answer = timeout(ANSWER_LIMIT, session.fetch(appetite, say)).await;
-        let answer = match answer.context("no records in time").flatten() {
+        let answer = match answer.context("timed out fetching").flatten() {
             Ok(answer) => answer,
             Err(error) => {
                 self.client.recorder.error(&format!("{error:#}"));
@@ -324,7 +330,7 @@ impl Member {
                 return Ok(None);
             }
         };
-        // With the new session the broker has forgotten the one before.
+        // The new session has replaced the old one on the broker.
         self.former = None;
         self.told(number, say, &answer);
         let taken = answer.taken()?;
@@ -336,23 +342,31 @@ impl Member {
         Ok(Some((answer, taken)))
     }
 
-    /// Whether the session goes on.
+    /// Sends acknowledgements. Returns whether the session is still usable.
     async fn settle(&mut self, session: &mut ShareSession, number: u64, say: &Said) -> bool {
         if say.is_empty() {
             return true;
         }
         self.settled(number, Kind::Invoke, say, 0);
         let answer = timeout(ANSWER_LIMIT, session.acknowledge(say)).await;
-        self.is_answered(number, say, answer.context("no answer in time").flatten())
+        self.is_answered(
+            number,
+            say,
+            answer.context("timed out waiting for a response").flatten(),
+        )
     }
 
-    /// Whether the broker has heard it.
+    /// Closes the session. Returns whether the broker responded.
     async fn leave(&mut self, session: ShareSession, number: u64, say: &Said) -> bool {
         self.settled(number, Kind::Invoke, say, 0);
         let close = Op::CloseSession { session: number };
         self.client.event(Kind::Info, close);
         let answer = timeout(ANSWER_LIMIT, session.close(say)).await;
-        self.is_answered(number, say, answer.context("no answer in time").flatten())
+        self.is_answered(
+            number,
+            say,
+            answer.context("timed out waiting for a response").flatten(),
+        )
     }
 
     fn is_answered(&self, number: u64, say: &Said, answer: Result<Answer>) -> bool {
@@ -369,15 +383,15 @@ impl Member {
         }
     }
 
-    /// Writes down what became of what was said, each partition by itself.
+    /// Records the result of the acknowledgements for each partition.
     fn told(&self, number: u64, say: &Said, answer: &Answer) {
         for (partition, said) in say {
             let kind = match answer.told.get(partition).copied() {
                 Some(ErrorCode(0)) => Kind::Ok,
                 Some(NOT_ITS) => Kind::Fail,
                 code => {
-                    let code = code.map_or("no answer".to_owned(), |code| code.to_string());
-                    let error = format!("an acknowledgement: {code}");
+                    let code = code.map_or("no response".to_owned(), |code| code.to_string());
+                    let error = format!("share acknowledge: {code}");
                     self.client.recorder.error(&error);
                     Kind::Info
                 }
@@ -431,7 +445,7 @@ mod tests {
             assert!(fates.contains(&Fate::Say(what)), "{what:?}");
         }
         assert!(fates.contains(&Fate::Renew) && fates.contains(&Fate::Forget));
-        // In the end all are done that can be.
+        // While draining, every record that can be processed is accepted.
         let all = (1..1_000).map(|v| (v, fate(v, true, &mut random)));
         for (value, fate) in all.filter(|(_, fate)| *fate != Fate::Say(Settled::Accept)) {
             assert!(value % HOPELESS == 0 || value % REFUSED == 0, "{fate:?}");
