@@ -1,10 +1,10 @@
-//! `tidelog-jepsen` as people call it.
+//! Tests the `tidelog-jepsen` command line.
 
 use std::process::Command;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_tidelog-jepsen");
 
-/// What it says on standard error; it has to fail.
+/// Runs the program, asserts that it fails, and returns its standard error.
 fn refused(arguments: &[&str]) -> String {
     let ended = Command::new(PROGRAM).args(arguments).output();
     let ended = ended.expect("the program runs");
@@ -22,7 +22,7 @@ fn what_makes_no_sense_is_refused_before_anything_starts() {
         (["--workload", "appendix", "--binary", PROGRAM], "appendix"),
         (["--faults", "none", "--binary", "/no/broker"], "/no/broker"),
     ] {
-        let out = tempfile::tempdir().expect("a folder");
+        let out = tempfile::tempdir().expect("a temporary directory");
         let out = out.path().join("run").display().to_string();
         let mut all = vec!["run", "--minutes", "0.01", "--out", &out];
         all.extend(arguments);

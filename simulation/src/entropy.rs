@@ -1,9 +1,9 @@
-//! Randomness and time from the seed, also for code that asks the system for them.
+//! Deterministic randomness and time, even for code that gets them from the operating system.
 //!
-//! `std`'s hash maps and tokio's `select!` take their randomness from the C library's `getrandom`.
-//! Here is another function of that name, which the linker prefers: on a thread that was given a seed
-//! its bytes follow from the seed, elsewhere they come from the system. So it is with
-//! `clock_gettime`, which `std`'s clocks ask.
+//! `std`'s hash maps and tokio's `select!` get their randomness from the C library's `getrandom`.
+//! This module defines a function of the same name, which the linker prefers. On a seeded thread
+//! its bytes derive from the seed, and on other threads they come from the system. `clock_gettime`,
+//! which `std`'s clocks call, is overridden in the same way.
 
 use rustix::time::{ClockId, Timespec};
 use std::cell::Cell;
@@ -15,24 +15,23 @@ thread_local! {
     static NOW: Cell<Option<Duration>> = const { Cell::new(None) };
 }
 
-/// When a run begins, in seconds since 1970: in 2027. Clocks that count from a start begin there,
-/// too.
+/// The start of a run, in seconds since the Unix epoch (in 2027). Monotonic clocks start at the
+/// same value.
 const BEGIN: Duration = Duration::from_secs(1_800_000_000);
 
-/// From now on everything random on this thread follows from `seed`. For a thread that has just
-/// begun.
+/// Makes all randomness on this thread derive from `seed`. Call it at the start of a new thread.
 pub fn seed_thread(seed: u64) {
     SEEDED.set(Some(seed));
     set_time(Duration::ZERO);
 }
 
-/// So long after the begin it is on this thread.
+/// Sets this thread's time, relative to the start of the run.
 pub fn set_time(since_begin: Duration) {
     NOW.set(Some(BEGIN + since_begin));
 }
 
 /// # Safety
-/// As the C library's: a time may be written at `time`.
+/// As for the C library's function: `time` must be valid for writes.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn clock_gettime(clock: i32, time: *mut Timespec) -> i32 {
     let now = NOW.get().unwrap_or_else(|| {
@@ -44,16 +43,16 @@ unsafe extern "C" fn clock_gettime(clock: i32, time: *mut Timespec) -> i32 {
         tv_sec: now.as_secs() as i64,
         tv_nsec: now.subsec_nanos().into(),
     };
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller guarantees that `time` is valid for writes.
     unsafe { time.write(now) };
     0
 }
 
 /// # Safety
-/// As the C library's: `bytes` bytes at `buffer` may be written.
+/// As for the C library's function: `buffer` must be valid for writes of `bytes` bytes.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn getrandom(buffer: *mut MaybeUninit<u8>, bytes: usize, flags: u32) -> isize {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller guarantees that `buffer` is valid for writes of `bytes` bytes.
     let buffer = unsafe { std::slice::from_raw_parts_mut(buffer, bytes) };
     let Some(state) = SEEDED.get() else {
         let flags = rustix::rand::GetRandomFlags::from_bits_retain(flags);
@@ -70,12 +69,12 @@ unsafe extern "C" fn getrandom(buffer: *mut MaybeUninit<u8>, bytes: usize, flags
     bytes as isize
 }
 
-/// A generator of random numbers (SplitMix64).
+/// A random number generator (SplitMix64).
 #[derive(Debug, Clone)]
 pub struct Random(u64);
 
 impl Random {
-    /// `purpose` tells generators of one seed apart.
+    /// `purpose` distinguishes generators that share a seed.
     pub fn new(seed: u64, purpose: u64) -> Random {
         let mut random = Random(seed ^ purpose.wrapping_mul(0xd6e8_feb8_6659_fd93));
         random.next();
@@ -90,7 +89,7 @@ impl Random {
         mixed ^ (mixed >> 31)
     }
 
-    /// From `0..bound`.
+    /// A number in `0..bound`.
     pub fn below(&mut self, bound: usize) -> usize {
         (self.next() % bound.max(1) as u64) as usize
     }
@@ -99,7 +98,7 @@ impl Random {
         self.below(of) == 0
     }
 
-    /// From `low..=high`.
+    /// A number in `low..=high`.
     pub fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.next() % (high - low + 1)
     }

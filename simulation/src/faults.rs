@@ -1,13 +1,13 @@
-//! Which faults come when, as the seed says.
+//! The seeded fault schedule.
 
 use crate::entropy::Random;
 use crate::run::{Cluster, Run};
 use crate::world::{CLIENTS, name};
 use std::time::Duration;
 
-/// How a fault ends.
+/// The action that ends a fault.
 enum End {
-    /// Links to and from the broker, or between two.
+    /// Restores all links of a broker, or the links between two hosts.
     Mend(usize, Option<usize>),
     Start(usize),
     Fast(usize),
@@ -21,9 +21,9 @@ pub struct Faults {
     ends: Vec<(Duration, End)>,
     /// Brokers that are down.
     down: Vec<usize>,
-    /// The longest time a message usually takes.
+    /// The maximum message latency without a fault.
     latency: Duration,
-    /// Until then, a leader that is changing the members of a group may crash.
+    /// Until this time, a leader that is changing a Raft group's membership may be crashed.
     ambush_until: Duration,
 }
 
@@ -40,7 +40,7 @@ impl Faults {
         }
     }
 
-    /// Begins and ends what is due.
+    /// Starts and ends the faults that are due.
     pub fn at<C: Cluster>(&mut self, run: &mut Run<'_, C>) {
         let now = run.hosts.sim.elapsed();
         let (due, later) = std::mem::take(&mut self.ends)
@@ -50,7 +50,8 @@ impl Faults {
         for (_, end) in due {
             self.finish(run, &end);
         }
-        // Not always at the first change, which only adds learners.
+        // Choose at random, so that the crash does not always hit the first change, which only adds
+        // learners.
         if now < self.ambush_until
             && let Some(leader) = run.cluster.leader_changing_members()
             && self.random.one_in(6)
@@ -75,7 +76,7 @@ impl Faults {
     fn finish<C: Cluster>(&mut self, run: &mut Run<'_, C>, end: &End) {
         match end {
             End::Mend(broker, other) => {
-                run.note(&format!("mended: {broker} and {other:?}"));
+                run.note(&format!("links restored: {broker} and {other:?}"));
                 run.hosts.links.mend(|from, to| {
                     let with = |b| from == b || to == b;
                     with(*broker) && other.is_none_or(with)
@@ -105,12 +106,12 @@ impl Faults {
         let until = now + self.random.millis(20, 2_500);
         match self.random.below(12) {
             0 => {
-                run.note(&format!("nothing passes from {one} to {other}"));
+                run.note(&format!("link cut from {one} to {other}"));
                 run.hosts.links.cut(one, other);
                 self.ends.push((until, End::Mend(one, Some(other))));
             }
             1 => {
-                run.note(&format!("nothing passes between {one} and {other}"));
+                run.note(&format!("links cut between {one} and {other}"));
                 run.hosts.links.cut(one, other);
                 run.hosts.links.cut(other, one);
                 self.ends.push((until, End::Mend(one, Some(other))));
@@ -154,7 +155,8 @@ impl Faults {
         }
     }
 
-    /// Half of the crashes are heard by the others at once; after the rest there is only silence.
+    /// Crashes a broker. Half of the time its peers notice at once. Otherwise it is also isolated,
+    /// so that they see only silence.
     fn crash<C: Cluster>(&mut self, run: &mut Run<'_, C>, broker: usize) {
         if self.down.contains(&broker) {
             return;
@@ -172,7 +174,7 @@ impl Faults {
 
 fn isolate<C: Cluster>(run: &mut Run<'_, C>, broker: usize, from_clients: bool) {
     run.note(&format!(
-        "{} is alone; from clients, too: {from_clients}",
+        "{} is isolated; from clients too: {from_clients}",
         name(broker)
     ));
     let hosts = &run.hosts;

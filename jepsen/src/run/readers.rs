@@ -1,4 +1,4 @@
-//! Clients that read: partitions of their own choice, or those their group gives them.
+//! Consumers, with manually assigned partitions or in a consumer group.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,12 +16,12 @@ use super::clients::Client;
 use super::key_of;
 use crate::history::{Kind, Op};
 
-/// After healing, everything must have been read by then.
+/// The timeout for reading a whole topic after healing.
 const READ_LIMIT: Duration = Duration::from_secs(60);
 /// How often a group's members commit.
 const COMMIT_EVERY: Duration = Duration::from_millis(500);
 
-/// One reading client.
+/// One consumer.
 pub struct Reader(pub Client);
 
 struct Assignments {
@@ -46,7 +46,7 @@ impl RebalanceHook for Assignments {
     }
 }
 
-/// Writes down what a member has in a generation of its group; one that is in none has nothing.
+/// Records the partitions that a member owns in a generation. Does nothing outside a generation.
 fn owns(client: &Client, generation: Option<i32>, gained: bool, partitions: &[TopicPartition]) {
     if let Some(generation) = generation {
         let op = Op::Own {
@@ -58,7 +58,7 @@ fn owns(client: &Client, generation: Option<i32>, gained: bool, partitions: &[To
     }
 }
 
-/// The number a value begins with; what follows a space is padding.
+/// Parses the number at the start of a value. Anything after a space is padding.
 pub(super) fn number(value: &[u8]) -> Result<u64> {
     let digits = value.split(|byte| *byte == b' ').next();
     Ok(std::str::from_utf8(digits.unwrap_or_default())?.parse()?)
@@ -71,7 +71,7 @@ impl Reader {
         config
     }
 
-    /// The name of a partition in histories; `id` is that of a topic whose name comes back.
+    /// The name of a partition in histories. `id` is set for a topic whose name is reused.
     fn key(&self, id: Option<&str>, partition: i32) -> String {
         match id {
             Some(id) => churned_key(&self.0.topic, id, partition),
@@ -79,7 +79,7 @@ impl Reader {
         }
     }
 
-    /// Writes down one poll.
+    /// Records one poll.
     fn polled(&self, began_ms: u64, id: Option<&str>, fetched: &Fetched) -> Result<()> {
         if fetched.records.is_empty() {
             return Ok(());
@@ -99,9 +99,8 @@ impl Reader {
         Ok(())
     }
 
-    /// Whether these records are of another topic than meant: one of this name that is deleted, of
-    /// which a broker still told that had not heard of it. Kafka's protocol does not prevent
-    /// that; the answer says which topic it is of.
+    /// Whether these records come from a deleted topic of the same name, served by a broker with
+    /// stale metadata. Kafka's protocol allows that, but the response includes the topic id.
     fn is_of_another(id: Option<&str>, fetched: &Fetched) -> bool {
         id.is_some_and(|id| id != id_of(fetched.topic_id))
     }
@@ -152,10 +151,10 @@ impl Reader {
         Ok(())
     }
 
-    /// Follows all partitions from their beginning until told to stop.
+    /// Consumes all partitions from the beginning until stopped.
     ///
     /// # Errors
-    /// When a record is none of ours.
+    /// Fails on a record that the workload did not write.
     pub async fn follow(self) -> Result<()> {
         let mut consumer = Consumer::new(self.0.config(), self.isolation()).await?;
         self.assign_all(&mut consumer, None).await?;
@@ -173,11 +172,11 @@ impl Reader {
         Ok(())
     }
 
-    /// Reads as a member of a group until told to stop; commits every half second, by itself or by
-    /// the client's automatic commits.
+    /// Consumes as a member of a group until stopped. Commits every half second, manually or with
+    /// auto-commit.
     ///
     /// # Errors
-    /// When a record is none of ours.
+    /// Fails on a record that the workload did not write.
     pub async fn join(mut self, group: &str, by_broker: bool, automatic: bool) -> Result<()> {
         let group_id = group.to_owned();
         let mut group = GroupConfig::new(group)
@@ -196,7 +195,7 @@ impl Reader {
         );
         self.0.group = Some(group_id);
         consumer.subscribe([&*self.0.topic]).await?;
-        // Nothing is assigned before it is polled.
+        // No partitions are assigned before the first poll, so the hook misses nothing.
         let committer = consumer.committer()?;
         consumer.set_rebalance_hook(Assignments {
             client: self.0.clone(),
@@ -207,10 +206,10 @@ impl Reader {
         Ok(())
     }
 
-    /// Asks what a group has committed until told to stop, and then once more.
+    /// Fetches a group's committed offsets until stopped, and then once more.
     ///
     /// # Errors
-    /// When it could not be asked at the end.
+    /// Fails if the final fetch fails.
     pub async fn observe(self, group: &str) -> Result<()> {
         let ask = async || {
             let op = |offsets| Op::Committed {
@@ -233,12 +232,11 @@ impl Reader {
         ask().await.with_context(|| format!("group {group}"))
     }
 
-    /// Reads everything there is below the ends at the time of the call; `id` is that of a topic
-    /// whose name comes back.
+    /// Reads all partitions up to their current end offsets. `id` is set for a topic whose name is
+    /// reused.
     ///
     /// # Errors
-    /// When it is not all there within a minute, or a broker still tells of a deleted topic of that
-    /// name.
+    /// Fails after a minute, or if a broker still serves a deleted topic of the same name.
     pub async fn read_all(self, id: Option<&str>) -> Result<()> {
         let mut consumer = Consumer::new(self.0.config(), self.isolation()).await?;
         self.assign_all(&mut consumer, id).await?;
@@ -257,7 +255,7 @@ impl Reader {
             let remaining = deadline.saturating_duration_since(Instant::now());
             let Ok(fetched) = timeout(remaining, consumer.next()).await else {
                 bail!(
-                    "{} is not readable up to offsets {left:?} within {READ_LIMIT:?}",
+                    "cannot read {} up to offsets {left:?} within {READ_LIMIT:?}",
                     self.0.topic
                 );
             };

@@ -1,4 +1,4 @@
-//! What happened when: the history that is judged, and the times that are drawn.
+//! Records the history to check and the timings to plot.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -14,14 +14,14 @@ pub struct Timed {
     /// `send`, `txn` or `poll`.
     pub f: &'static str,
     pub kind: Kind,
-    /// Of a send to one partition.
+    /// Set for a send to a single partition.
     pub partition: Option<i32>,
     pub began_ms: u64,
     pub ended_ms: u64,
     pub records: usize,
 }
 
-/// A fault and how long it lasted.
+/// A fault and its duration.
 #[derive(Clone, Debug, Serialize)]
 pub struct Span {
     pub fault: String,
@@ -29,13 +29,13 @@ pub struct Span {
     pub ended_ms: u64,
 }
 
-/// Everything that was observed.
+/// Everything observed during a run.
 #[derive(Default)]
 pub struct Observed {
     pub history: History,
     pub timed: Vec<Timed>,
     pub spans: Vec<Span>,
-    /// What clients were told went wrong, counted by message.
+    /// Client errors, counted by message.
     pub errors: std::collections::BTreeMap<String, u64>,
 }
 
@@ -61,7 +61,7 @@ impl Recorder {
         self.began.elapsed().as_millis() as u64
     }
 
-    /// What was observed so far.
+    /// The observations so far.
     pub fn observed(&self) -> MutexGuard<'_, Observed> {
         self.observed.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -78,9 +78,10 @@ impl Recorder {
         self.observed().timed.push(timed);
     }
 
-    /// Counts an error that a client was told.
+    /// Counts a client error.
     pub fn error(&self, error: &dyn std::fmt::Display) {
-        // Addresses, offsets and times differ, the error is the same.
+        // Strip digits, so that errors that differ only in addresses, offsets or times are counted
+        // together.
         let text: String = error.to_string().chars().take(120).collect();
         let text = text.replace(|c: char| c.is_ascii_digit(), "");
         *self.observed().errors.entry(text).or_default() += 1;

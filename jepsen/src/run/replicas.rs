@@ -1,4 +1,4 @@
-//! What each broker has stored, asked of it alone, byte by byte.
+//! Fetches the raw batches that each broker stores, directly from that broker.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -16,25 +16,25 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::wire;
 
-/// The last version that names topics by name.
+/// The last version that identifies topics by name.
 const FETCH_VERSION: i16 = 12;
 
-/// A replica must have caught up by then.
+/// A replica must catch up within this time.
 const READ_LIMIT: Duration = Duration::from_secs(60);
 
-/// Where the last offset delta lies in a record batch, and how long its header is.
+/// The position of the last offset delta in a record batch, and the length of the batch header.
 const LAST_OFFSET_DELTA: usize = 23;
 const HEADER_LEN: usize = 61;
 
 type KeyValue = (Option<Bytes>, Option<Bytes>);
 
-/// What one broker has stored of a partition.
+/// One broker's data for a partition.
 pub struct Stored {
     pub bytes: Vec<u8>,
 }
 
 impl Stored {
-    /// Key and value at each offset.
+    /// The key and value at each offset.
     fn records(&self) -> Result<BTreeMap<i64, KeyValue>> {
         let mut bytes = Bytes::copy_from_slice(&self.bytes);
         let mut records = BTreeMap::new();
@@ -46,8 +46,8 @@ impl Stored {
         Ok(records)
     }
 
-    /// Whether another copy has something else at an offset that both have; what cannot be read
-    /// does.
+    /// Whether the two replicas differ at an offset that both have. Undecodable data counts as a
+    /// difference.
     #[must_use]
     pub fn contradicts(&self, other: &Stored) -> bool {
         let (Ok(ours), Ok(theirs)) = (self.records(), other.records()) else {
@@ -60,10 +60,10 @@ impl Stored {
     }
 }
 
-/// The batches of one partition at `offsets`, as the broker at `address` stores them.
+/// The batches of one partition at `offsets`, as stored by the broker at `address`.
 ///
 /// # Errors
-/// When they are not all there within a minute.
+/// Fails if they are not all available within a minute.
 pub async fn read(
     address: &str,
     topic: &str,
@@ -73,7 +73,7 @@ pub async fn read(
     let deadline = Instant::now() + READ_LIMIT;
     let mut stored = Vec::new();
     let (mut next, end) = (offsets.start, offsets.end);
-    let mut last = anyhow::anyhow!("nothing came");
+    let mut last = anyhow::anyhow!("no data was received");
     while next < end {
         if Instant::now() > deadline {
             let place = format!("{topic}-{partition} on {address} stops at {next}, below {end}");
@@ -92,7 +92,7 @@ pub async fn read(
                 continue;
             }
             Err(_) => {
-                last = anyhow::anyhow!("no answer within 5 s");
+                last = anyhow::anyhow!("no response within 5 s");
                 continue;
             }
         };
@@ -101,7 +101,7 @@ pub async fn read(
     Ok(Stored { bytes: stored })
 }
 
-/// Copies whole batches; the offset after them.
+/// Copies the complete batches and returns the next offset.
 fn take_batches(mut bytes: &[u8], mut next: i64, stored: &mut Vec<u8>) -> Result<i64> {
     while bytes.len() >= HEADER_LEN {
         let mut header = bytes;
@@ -112,9 +112,9 @@ fn take_batches(mut bytes: &[u8], mut next: i64, stored: &mut Vec<u8>) -> Result
         }
         let delta = (&bytes[LAST_OFFSET_DELTA..]).get_i32();
         let after = base + i64::from(delta) + 1;
-        // Compaction leaves gaps; going back is none.
+        // Compaction may leave gaps, but offsets must never go back.
         if after <= next {
-            bail!("a batch at offset {base} where {next} was asked for");
+            bail!("received a batch at offset {base} when fetching offset {next}");
         }
         next = after;
         stored.extend_from_slice(&bytes[..length]);
@@ -145,11 +145,14 @@ async fn fetch(address: &str, topic: &str, partition: i32, offset: i64) -> Resul
     let frame = wire::frame(&request, FETCH_VERSION, 1)?;
     stream.write_all(&frame).await?;
     let mut response = wire::answer::<FetchRequest>(&mut stream, FETCH_VERSION, 1).await?;
-    let mut topic = response.responses.pop().context("a topic in the answer")?;
+    let mut topic = response
+        .responses
+        .pop()
+        .context("the response has no topic")?;
     let data = topic
         .partitions
         .pop()
-        .context("a partition in the answer")?;
+        .context("the response has no partition")?;
     if data.error_code != 0 {
         bail!("error {} at offset {offset}", data.error_code);
     }

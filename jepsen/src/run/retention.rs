@@ -43,7 +43,7 @@ pub async fn append_and_delete(client: Client) -> Result<()> {
                 acknowledged.insert(offset, value);
                 let start = Some((offset - RECORDS_KEPT).max(0));
                 let before = BTreeMap::from([(TopicPartition::new(RETENTION, 0), start)]);
-                // A deletion that fails is made up for by the next one.
+                // If a deletion fails, the next one covers it.
                 let _ = timeout(DELETE_LIMIT, admin.delete_records(&before)).await;
             }
             Err(error) => client.recorder.error(&error),

@@ -1,4 +1,4 @@
-//! Which faults strike when: a pure function of the seed.
+//! The fault schedule, a pure function of the seed.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -6,78 +6,78 @@ use std::fmt;
 use super::network::Host;
 use super::random::Random;
 
-/// Which brokers a fault strikes.
+/// The brokers that a fault affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Who {
     One(i32),
-    /// Whoever leads partition 0 when it strikes.
+    /// The leader of partition 0 at the time of the fault.
     Leader,
-    /// All but this one.
+    /// All brokers except this one.
     AllBut(i32),
     All,
 }
 
-/// Which ways between hosts are cut. Clients reach everybody unless it says so.
+/// A network partition. Clients can reach all brokers unless stated otherwise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cut {
-    /// This broker from the other brokers.
+    /// Cuts this broker off from the other brokers.
     Isolate(Who),
-    /// This broker from the others and from clients.
+    /// Cuts this broker off from the other brokers and from clients.
     Alone(Who),
-    /// The other two from each other.
+    /// Cuts the other brokers off from each other, leaving this one connected to all.
     Bridge(i32),
-    /// Nothing from the first reaches the second.
+    /// Drops traffic from the first broker to the second.
     OneWay(i32, i32),
-    /// This one hears no other broker.
+    /// Drops traffic from all other brokers to this one.
     Deaf(Who),
-    /// No other broker hears this one.
+    /// Drops traffic from this broker to all others.
     Mute(Who),
-    /// Clients from this broker.
+    /// Cuts clients off from this broker.
     Clients(Who),
-    /// Every broker from every other.
+    /// Cuts every broker off from every other.
     Shattered,
 }
 
-/// Something that goes wrong, until it is healed.
+/// A fault, which lasts until it is healed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     Kill(Who),
     Pause(Who),
-    /// A clean stop; started again at once.
+    /// A graceful shutdown followed by an immediate start.
     Restart(Who),
     Cut(Cut),
-    /// What this broker sends goes through a narrow link.
+    /// Limits the broker's outgoing bandwidth.
     Slow(Who),
-    /// Delayed, lost, doubled and reordered frames.
+    /// Delays, drops, duplicates and reorders frames.
     Lossy(Who),
-    /// kill -9, and what was not synced is lost.
+    /// SIGKILL, with the loss of all unsynced data.
     PowerLoss(Who),
     /// Writes and syncs fail.
     DiskError(Who),
-    /// No room is left.
+    /// The disk has no free space.
     DiskFull(Who),
-    /// Writes and syncs wait.
+    /// Writes and syncs block.
     DiskStall(Who),
-    /// Writes and syncs wait again and again, for a moment.
+    /// Writes and syncs block briefly and repeatedly.
     DiskSlow(Who),
-    /// kill -9, and files that are no longer written are damaged before the start.
+    /// SIGKILL, then closed files are corrupted before the restart.
     Damage(Who),
-    /// The wall clock is off by this many seconds, until healed.
+    /// The wall clock is shifted by this many seconds.
     Clock(Who, i64),
-    /// Partitions move to other brokers, with more or fewer replicas; some moves are cancelled. The
-    /// number says which and where.
+    /// Reassigns partitions, with more or fewer replicas, and cancels some reassignments. The
+    /// number seeds the choice.
     Move(u64),
-    /// Everything is moved away from this broker, until healed.
+    /// Decommissions this broker until healed.
     Drain(i32),
-    /// As `Move`, and brokers are killed and restarted one after another while the partitions move.
+    /// Like `Move`, while brokers are killed and restarted one after another.
     MoveCrash(u64),
-    /// The last broker joins; then kill -9 of this one, whose journal is corrupt at its restart.
+    /// The last broker joins. Then this one is killed and restarted with a corrupt journal.
     JoinDamage(i32),
-    /// This broker is to lead nothing, until healed.
+    /// Puts this broker into maintenance until healed.
     Maintenance(i32),
-    /// The last broker joins, and stays.
+    /// The last broker joins permanently.
     Join,
-    /// Something else takes the processors of the machine that all brokers are on.
+    /// CPU contention on the machine that runs all brokers.
     Busy,
 }
 
@@ -87,7 +87,7 @@ impl fmt::Display for Fault {
     }
 }
 
-/// The kinds of faults a run may be limited to.
+/// The fault kinds that a run can select.
 pub const KINDS: [&str; 20] = [
     "kill",
     "pause",
@@ -111,11 +111,11 @@ pub const KINDS: [&str; 20] = [
     BUSY,
 ];
 
-/// The only one after which everything must be as before, as no broker is killed or cut off.
+/// The only fault that must change nothing, because no broker is killed or cut off.
 pub const BUSY: &str = "busy";
 
-/// Those that change who holds what; with any of them there are five brokers, the last of which
-/// joins.
+/// The faults that change replica placement. With any of them there are five brokers, the last of
+/// which joins later.
 pub const MEMBER_KINDS: [&str; 6] = [
     "move",
     "drain",
@@ -125,7 +125,7 @@ pub const MEMBER_KINDS: [&str; 6] = [
     "join-damage",
 ];
 
-/// Those that need a disk of its own for each broker.
+/// The faults that need a dedicated disk for each broker.
 pub const DISK_KINDS: [&str; 5] = [
     "power-loss",
     "disk-error",
@@ -134,11 +134,10 @@ pub const DISK_KINDS: [&str; 5] = [
     "disk-slow",
 ];
 
-/// How far clocks go wrong, in seconds. A day would be enough for producers to be forgotten, as it
-/// should be.
+/// Clock offsets in seconds. An offset of a day would legitimately expire producer ids.
 const CLOCKS: [i64; 6] = [-3_600, -70, -2, 2, 70, 3_600];
 
-/// Quiet, then faults, then healed.
+/// A quiet period, then faults, then healing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step {
     pub quiet_ms: u64,
@@ -146,7 +145,7 @@ pub struct Step {
     pub lasting_ms: u64,
 }
 
-/// As many steps as fit, of the kinds allowed.
+/// Plans as many steps as fit into `millis`, using the given fault kinds.
 #[must_use]
 pub fn plan(seed: u64, millis: u64, brokers: i32, kinds: &BTreeSet<String>) -> Vec<Step> {
     let kinds: Vec<&str> = kinds.iter().map(String::as_str).collect();
@@ -190,7 +189,7 @@ fn fault(random: &mut Random, kind: &str, brokers: i32, damaged: i32) -> Fault {
         "disk-full" => Fault::DiskFull(any),
         "disk-stall" => Fault::DiskStall(few),
         "disk-slow" => Fault::DiskSlow(any),
-        // Always the same one of a run: what it has is given back by the others.
+        // Always the same broker in a run, so that the others can restore its data.
         "damage" => Fault::Damage(Who::One(damaged)),
         "clock" => Fault::Clock(any, random.pick(&CLOCKS)),
         "move" => Fault::Move(random.number()),
@@ -222,7 +221,7 @@ fn fault(random: &mut Random, kind: &str, brokers: i32, damaged: i32) -> Fault {
 }
 
 impl Cut {
-    /// The one-way cuts it is made of; `chosen` resolves who is meant.
+    /// The one-way cuts that make up this partition. `chosen` resolves a target to broker ids.
     pub fn ways(self, brokers: i32, chosen: impl Fn(Who) -> Vec<i32>) -> Vec<(Host, Host)> {
         let others = |id: i32| (1..=brokers).filter(move |other| *other != id);
         let mut ways = Vec::new();

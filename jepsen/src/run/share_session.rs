@@ -1,5 +1,5 @@
-//! One member of a share group at one broker, over one connection, as the protocol has it: a client
-//! of ours would hide when it was told what.
+//! A share session of one member with one broker, using the raw protocol. Tidelog's client would
+//! hide the timing of individual responses.
 
 use std::collections::BTreeMap;
 
@@ -20,37 +20,37 @@ use super::readers::number;
 use super::wire;
 use crate::history::{Settled, Taken};
 
-/// First with locks that are renewed, and with records that are counted.
+/// The first version with lock renewal and strict record limits.
 const VERSION: i16 = 2;
-/// The epoch of a session's last request.
+/// The epoch that closes a session.
 const LAST: i32 = -1;
 const FETCH_BYTES: i32 = 1 << 20;
 
-/// By partition and offset.
+/// Acknowledgements by partition and offset.
 pub type Said = BTreeMap<i32, BTreeMap<i64, Settled>>;
 
-/// What a member asks for.
+/// The limits of a fetch.
 #[derive(Clone, Copy, Debug)]
 pub struct Appetite {
     pub records: i32,
-    /// Never more, even where a batch has more.
+    /// Never exceed `records`, even if that splits a batch.
     pub strictly: bool,
     pub wait_ms: i32,
 }
 
-/// What a broker says to a request.
+/// The broker's response to a fetch or an acknowledgement.
 #[derive(Debug, Default)]
 pub struct Answer {
     pub lock_ms: u64,
-    /// Of each partition that something was said of.
+    /// The acknowledgement result for each acknowledged partition.
     pub told: BTreeMap<i32, ErrorCode>,
-    /// Partitions that the broker hands nothing out of.
+    /// The partitions whose fetch failed.
     pub refused: BTreeMap<i32, ErrorCode>,
-    /// Batches, and what is the member's of them.
+    /// The batches of each partition, and the acquired ranges in them.
     records: BTreeMap<i32, (Bytes, Vec<AcquiredRecords>)>,
 }
 
-/// Which session it is to be.
+/// The connection and parameters of a session.
 pub struct Opening {
     pub stream: Box<dyn ByteStream>,
     pub group: String,
@@ -67,7 +67,7 @@ pub struct ShareSession {
 }
 
 impl ShareSession {
-    /// Its first request opens it.
+    /// The session is opened by its first request.
     #[must_use]
     pub fn new(of: Opening) -> Self {
         Self {
@@ -77,16 +77,16 @@ impl ShareSession {
         }
     }
 
-    /// The partitions that it is about.
+    /// The session's partitions.
     #[must_use]
     pub fn partitions(&self) -> &[i32] {
         &self.of.partitions
     }
 
-    /// Says what has become of records, and asks for more.
+    /// Sends acknowledgements and fetches more records.
     ///
     /// # Errors
-    /// When the connection fails, or the broker refuses it all.
+    /// Fails on a connection error or a top-level error code.
     pub async fn fetch(&mut self, appetite: Appetite, said: &Said) -> Result<Answer> {
         let opens = self.epoch == 0;
         let partitions = self.of.partitions.iter();
@@ -137,10 +137,10 @@ impl ShareSession {
         Ok(told)
     }
 
-    /// Says what has become of records, and nothing else.
+    /// Sends acknowledgements without fetching.
     ///
     /// # Errors
-    /// When the connection fails, or the broker refuses it all.
+    /// Fails on a connection error or a top-level error code.
     pub async fn acknowledge(&mut self, said: &Said) -> Result<Answer> {
         let renews = said
             .values()
@@ -175,10 +175,11 @@ impl ShareSession {
         })
     }
 
-    /// Says what has become of records, and leaves: the broker takes back all others.
+    /// Sends acknowledgements and closes the session. The broker releases all other acquired
+    /// records.
     ///
     /// # Errors
-    /// When the connection fails, or the broker refuses it all.
+    /// Fails on a connection error or a top-level error code.
     pub async fn close(mut self, said: &Said) -> Result<Answer> {
         self.epoch = LAST;
         self.acknowledge(said).await
@@ -204,15 +205,15 @@ impl ShareSession {
 }
 
 fn check(code: i16) -> Result<()> {
-    ensure!(code == 0, "a share session: {}", ErrorCode(code));
+    ensure!(code == 0, "share session error: {}", ErrorCode(code));
     Ok(())
 }
 
 impl Answer {
-    /// The member's records, by partition.
+    /// The acquired records, by partition.
     ///
     /// # Errors
-    /// When one that was handed out is not there.
+    /// Fails if an acquired offset has no record in the response.
     pub fn taken(&self) -> Result<BTreeMap<i32, Vec<Taken>>> {
         let mut all = BTreeMap::new();
         for (partition, (bytes, acquired)) in &self.records {
@@ -228,7 +229,10 @@ impl Answer {
             for range in acquired {
                 for offset in range.first_offset..=range.last_offset {
                     let value = values.get(&offset).with_context(|| {
-                        format!("offset {offset} of {partition} was handed out without its record")
+                        format!(
+                            "offset {offset} of partition {partition} was acquired without its \
+                             record"
+                        )
                     });
                     taken.push(Taken {
                         offset,
@@ -254,7 +258,7 @@ fn number_of(what: Settled) -> i8 {
     }
 }
 
-/// One for all neighbours, with one type where they have the same.
+/// One batch per run of consecutive offsets, with a single type if all are equal.
 fn batches(said: &BTreeMap<i64, Settled>) -> Vec<AcknowledgementBatch> {
     let mut batches: Vec<AcknowledgementBatch> = Vec::new();
     for (offset, what) in said {

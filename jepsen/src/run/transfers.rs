@@ -1,9 +1,9 @@
-//! Transfers between accounts, kept in a compacted topic.
+//! The `transfers` workload: transfers between accounts that are stored in a compacted topic.
 //!
-//! Each bank has one writer: it knows the balances, or reads them to the end when it does not (at
-//! its start, and after a commit of unknown end), and writes those that a transfer changes in a
-//! transaction. As a reader may be answered by a leader that has been deposed without knowing, the
-//! end is where the writer finds a record that it appended to every partition just before.
+//! Each bank has one writer, which writes the changed balances of a transfer in a transaction. At
+//! startup, and after a commit with an unknown outcome, it reads the balances back. A deposed
+//! leader may serve a stale end offset, so the writer first appends a marker record to every
+//! partition and reads until it finds the markers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -23,20 +23,20 @@ use crate::history::{Kind, Op, Value};
 
 const ACCOUNTS: i32 = 4;
 const OPENING: i64 = 100;
-/// The end of every partition must be reached by then, after healing.
+/// The timeout for reading every partition to its end.
 const READ_LIMIT: Duration = Duration::from_secs(60);
 
-/// Accounts that money moves between.
+/// A set of accounts that money moves between.
 pub struct Bank {
     name: String,
-    /// The partition of all its accounts; None: they are spread over all of them.
+    /// The partition that holds all its accounts, or `None` if they span all partitions.
     home: Option<i32>,
 }
 
 type Balances = BTreeMap<String, (Value, i64)>;
 
 impl Bank {
-    /// Two whose accounts share a partition each, two whose accounts are spread.
+    /// Two banks that use one partition each, and two that span all partitions.
     pub fn all(partitions: i32) -> Vec<Bank> {
         let bank = |name: &str, home| Bank {
             name: name.to_owned(),
@@ -59,17 +59,17 @@ impl Bank {
     }
 }
 
-/// What the read_committed view of all partitions is.
+/// The read_committed view of all partitions.
 #[derive(Default)]
 struct View {
     by_partition: BTreeMap<i32, Balances>,
     ended: BTreeSet<i32>,
-    /// Read to the end, and no transaction is open there.
+    /// Partitions that were read to the end and have no open transaction.
     settled: BTreeSet<i32>,
 }
 
 impl View {
-    /// Takes in one poll; whether it was at the end of its partition.
+    /// Applies one poll. Returns whether it reached the end of its partition.
     fn take(&mut self, fetched: &Fetched) -> Result<bool> {
         let accounts = self.by_partition.entry(fetched.partition).or_default();
         for record in &fetched.records {
@@ -79,7 +79,9 @@ impl View {
                 .as_deref()
                 .context("a record without a value")?;
             let text = std::str::from_utf8(value)?;
-            let (number, balance) = text.split_once(' ').context("number and balance")?;
+            let (number, balance) = text
+                .split_once(' ')
+                .context("a value without a number and a balance")?;
             let account = String::from_utf8(account.to_vec())?;
             accounts.insert(account, (number.parse()?, balance.parse()?));
         }
@@ -109,7 +111,7 @@ async fn reader(client: &Client) -> Result<Consumer> {
     Ok(consumer)
 }
 
-/// All accounts, read until `ended` says so of every partition's.
+/// Reads the accounts until `ended` holds for every partition.
 async fn read_until(client: &Client, ended: impl Fn(&View, i32) -> bool) -> Result<Balances> {
     let mut consumer = reader(client).await?;
     let mut view = View::default();
@@ -118,7 +120,7 @@ async fn read_until(client: &Client, ended: impl Fn(&View, i32) -> bool) -> Resu
         let left = deadline.saturating_duration_since(Instant::now());
         let fetched = timeout(left, consumer.next())
             .await
-            .with_context(|| format!("{} is not readable to its end", client.topic))?;
+            .with_context(|| format!("timed out reading {} to its end", client.topic))?;
         match fetched {
             Ok(fetched) => {
                 view.take(&fetched)?;
@@ -129,10 +131,11 @@ async fn read_until(client: &Client, ended: impl Fn(&View, i32) -> bool) -> Resu
     Ok(view.all())
 }
 
-/// Follows all partitions; tells the accounts of one whenever its end is reached.
+/// Consumes all partitions, and records a snapshot of a partition's accounts whenever its end is
+/// reached.
 ///
 /// # Errors
-/// When a record is none of ours.
+/// Fails on a record that the workload did not write.
 pub async fn follow(client: Client) -> Result<()> {
     let mut consumer = reader(&client).await?;
     let mut view = View::default();
@@ -158,11 +161,11 @@ pub async fn follow(client: Client) -> Result<()> {
     Ok(())
 }
 
-/// The accounts as they are at the end of the run, when all transactions have ended: one that a
-/// writer gave up is aborted by its timeout.
+/// Records the final snapshot, once all transactions have ended. An abandoned transaction is
+/// aborted by its timeout.
 ///
 /// # Errors
-/// When they cannot be read within a minute.
+/// Fails if the accounts cannot be read within a minute.
 pub async fn last_snapshot(client: &Client) -> Result<()> {
     let balances = read_until(client, |view, partition| view.settled.contains(&partition)).await?;
     client.event(
@@ -175,7 +178,7 @@ pub async fn last_snapshot(client: &Client) -> Result<()> {
     Ok(())
 }
 
-/// Transfers until told to stop.
+/// Makes transfers until stopped.
 pub async fn transfer(client: Client, bank: Bank) {
     let config = ProducerConfig::default()
         .with_linger(Duration::from_millis(1))
@@ -185,7 +188,7 @@ pub async fn transfer(client: Client, bank: Bank) {
     let mut random = Random::new(u64::from(client.process));
     let mut known: Option<(Producer, Balances)> = None;
     while client.goes_on() {
-        // Now and then another producer takes the bank over.
+        // Occasionally a new producer takes over the bank.
         if random.between(0, 50) == 0 {
             known = None;
         }
@@ -212,8 +215,8 @@ pub async fn transfer(client: Client, bank: Bank) {
     }
 }
 
-/// Balances after all transactions before this producer's, which are ended by now: what nobody may
-/// change any more.
+/// Reads the balances left by all earlier producers. Their transactions have ended, so the balances
+/// can no longer change.
 async fn begin(client: &Client, bank: &Bank, producer: &Producer) -> Result<Balances> {
     let number = next_value();
     let mark = |partition: i32| format!("{}-mark-{partition}", bank.name);
@@ -248,7 +251,7 @@ fn plan(bank: &Bank, known: &Balances, random: &mut Random) -> BTreeMap<i32, i64
     BTreeMap::from([(from, of(from) - amount), (to, of(to) + amount)])
 }
 
-/// One transfer; false when the balances are no longer known.
+/// Makes one transfer. Returns false if the balances are no longer known.
 async fn transfer_once(
     client: &Client,
     bank: &Bank,
@@ -279,7 +282,7 @@ async fn transfer_once(
         let record = Record::new(client.topic.as_str(), format!("{number} {balance}"))
             .with_key(bank.account(*account))
             .with_partition(bank.partition(*account, client.partitions));
-        // What fails is told by the commit.
+        // The commit reports any send failure.
         let _ = transaction.send(record).await;
     }
     let aborts = random.between(0, 5) == 0;

@@ -1,4 +1,4 @@
-//! What a run proved, and what went wrong.
+//! The result of a run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
@@ -16,48 +16,48 @@ use super::{Options, html};
 use crate::check::{self, Report};
 use crate::history::Kind;
 
-/// From healing to the first acknowledged append that began afterwards.
+/// The time from healing to the next acknowledged append.
 #[derive(Clone, Debug, Serialize)]
 pub struct Recovery {
     pub healed_ms: u64,
     pub partition: i32,
-    /// None when the next fault came first.
+    /// `None` if the next fault came first.
     pub took_ms: Option<u64>,
 }
 
-/// Everything a run found.
+/// All findings of a run.
 #[derive(Default, Serialize)]
 pub struct Verdict {
     pub seed: u64,
-    /// Whose brokers they were.
+    /// The broker implementation that was tested.
     pub peer: &'static str,
     #[serde(skip)]
     pub steps: Vec<Step>,
-    /// Faults asked for that this machine cannot make.
+    /// Selected faults that this machine cannot inject.
     pub skipped: Vec<String>,
-    /// What broke the run, or was not back after healing.
+    /// Failures of the run itself, and things that did not recover after healing.
     pub failures: Vec<String>,
     pub report: Report,
-    /// What changed although machines were only busy.
+    /// Unexpected changes under CPU contention alone.
     pub disturbances: Vec<String>,
     /// Partitions whose replicas are not equal byte for byte.
     pub differing_replicas: Vec<String>,
-    /// Panics and error lines in brokers' logs.
+    /// Panics and unexplained error lines in the brokers' logs.
     pub log_surprises: Vec<String>,
-    /// Error lines that a fault of the run explains, counted.
+    /// Counts of the error lines that an injected fault explains.
     pub log_expected: BTreeMap<String, u64>,
     pub recoveries: Vec<Recovery>,
-    /// Recoveries that took longer than allowed.
+    /// Recoveries that exceeded the limit.
     pub slow_recoveries: Vec<Recovery>,
     pub spans: Vec<Span>,
     pub errors_told: BTreeMap<String, u64>,
-    /// Operations by name and end.
+    /// Operation counts by name and outcome.
     pub operations: BTreeMap<String, u64>,
     pub millis: u64,
 }
 
 impl Verdict {
-    /// Whether nothing at all was found, and there was something to look at.
+    /// Whether the run was non-trivial and found no problems.
     #[must_use]
     pub fn is_valid(&self) -> bool {
         self.report.is_valid()
@@ -73,7 +73,7 @@ impl Verdict {
         self.millis = recorder.now_ms();
         self.report = check::all(&observed.history);
         if options.is_only_busy() {
-            // No leader was lost that could excuse it.
+            // Without a leader change, not even a resent value may be overtaken.
             let overtaken = check::overtaken(&check::Log::of(&observed.history), true);
             self.report.anomalies.extend(overtaken);
         }
@@ -94,7 +94,7 @@ impl Verdict {
             let log = fs::read(&broker.log_path).unwrap_or_default();
             for (at, line) in surprises(&String::from_utf8_lossy(&log)) {
                 let failing = broker.log_off.iter().any(|part| part.contains(&at));
-                // What another's brokers print is listed, not judged.
+                // Kafka's error lines are listed but do not fail the run.
                 let foreign = matches!(options.peer, Peer::Kafka { .. });
                 let explained = failing && !is_panic(&line) || is_of(&line, &options.faults);
                 match foreign || explained {
@@ -110,7 +110,7 @@ impl Verdict {
     /// Writes `report.txt`, `report.json`, `report.html` and `history.jsonl`.
     ///
     /// # Errors
-    /// When a file cannot be written.
+    /// Fails if a file cannot be written.
     pub fn write(&self, observed: &Observed, dir: &Path) -> Result<()> {
         let put = |name: &str, text: String| {
             fs::write(dir.join(name), text).with_context(|| format!("write {name}"))
@@ -149,7 +149,7 @@ fn recoveries(observed: &Observed, partitions: i32, end_ms: u64) -> Vec<Recovery
             let before_next = |ended: &u64| next.is_none_or(|next| *ended < next);
             let took_ms = match first.filter(before_next) {
                 Some(ended) => Some(ended - healed_ms),
-                // Nothing at all in a window this long is as slow as it gets.
+                // A long window without any append counts as a recovery of that length.
                 None => {
                     let window = next.unwrap_or(end_ms) - healed_ms;
                     Some(window).filter(|window| *window > 5_000)
@@ -165,7 +165,7 @@ fn recoveries(observed: &Observed, partitions: i32, end_ms: u64) -> Vec<Recovery
     found
 }
 
-/// Lines no broker should ever print, and where in the log they begin.
+/// The panic and error lines of a log, with their byte offsets.
 fn surprises(log: &str) -> Vec<(usize, String)> {
     let mut found = Vec::new();
     let mut at = 0;
@@ -182,8 +182,8 @@ fn is_panic(line: &str) -> bool {
     line.contains("panicked at") || line.contains("assertion")
 }
 
-/// Whether a fault that was allowed explains an error line: a broker says what its disk told it,
-/// and what it found damaged. A panic has no excuse.
+/// Whether a selected fault explains an error line, such as a full disk or detected corruption. A
+/// panic is never explained.
 fn is_of(line: &str, faults: &BTreeSet<String>) -> bool {
     let told = |words: &[&str]| words.iter().any(|word| line.contains(word));
     let any = |kinds: &[&str]| kinds.iter().any(|kind| faults.contains(*kind));
@@ -218,7 +218,7 @@ impl fmt::Display for Verdict {
             writeln!(out, "{count:>9} {name}")?;
         }
         for (error, count) in &self.errors_told {
-            writeln!(out, "{count:>9} times told: {error}")?;
+            writeln!(out, "{count:>9} times reported to clients: {error}")?;
         }
         let mut took: Vec<u64> = self.recoveries.iter().filter_map(|r| r.took_ms).collect();
         took.sort_unstable();
@@ -226,7 +226,8 @@ impl fmt::Display for Verdict {
             let count = took.len();
             writeln!(
                 out,
-                "appends again after healing: p50 {middle} ms, worst {worst} ms of {count}"
+                "time to first append after healing: p50 {middle} ms, worst {worst} ms of \
+                 {count}"
             )?;
         }
         for (line, count) in &self.log_expected {
@@ -300,8 +301,8 @@ mod tests {
             let found = recoveries(&observed, 3, end_ms);
             found.iter().map(|r| r.took_ms).collect()
         };
-        // Partition 1 had nothing between the two faults, partition 0 nothing after the second,
-        // which is only wrong when there was time for it.
+        // Partition 1 had no append between the two faults. Partition 0 had none after the second,
+        // which only counts if the window was long enough.
         assert_eq!(took(24_000), [Some(200), Some(19_500), None, Some(9_000)]);
         assert_eq!(
             took(31_000),

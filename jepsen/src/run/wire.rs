@@ -1,4 +1,4 @@
-//! Kafka frames by hand: for what is asked of one broker alone, or as our own client would not ask.
+//! Raw Kafka frames, for requests to one specific broker or that Tidelog's client would not send.
 
 use anyhow::{Result, ensure};
 use bytes::{BufMut, Bytes, BytesMut};
@@ -6,10 +6,10 @@ use kafka_protocol::messages::{RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-/// A request as it goes over the wire; its answer has the same `id`.
+/// Encodes a request frame with correlation id `id`.
 ///
 /// # Errors
-/// When a field does not exist in this version.
+/// Fails if a field does not exist in this version.
 pub fn frame<R: Request>(request: &R, version: i16, id: i32) -> Result<Bytes> {
     let header = RequestHeader::default()
         .with_request_api_key(R::KEY)
@@ -24,10 +24,10 @@ pub fn frame<R: Request>(request: &R, version: i16, id: i32) -> Result<Bytes> {
     Ok(frame.freeze())
 }
 
-/// The next answer, which must be the one to the request with this `id`.
+/// Reads the next response, which must have correlation id `id`.
 ///
 /// # Errors
-/// When the connection fails, or it is another.
+/// Fails on a connection error or a different correlation id.
 pub async fn answer<R: Request>(
     stream: &mut (impl AsyncRead + Unpin),
     version: i16,
@@ -38,6 +38,9 @@ pub async fn answer<R: Request>(
     let mut answer = Bytes::from(answer);
     let header = ResponseHeader::decode(&mut answer, R::Response::header_version(version))?;
     let told = header.correlation_id;
-    ensure!(told == id, "an answer to request {told} instead of {id}");
+    ensure!(
+        told == id,
+        "response has correlation id {told}, expected {id}"
+    );
     R::Response::decode(&mut answer, version)
 }

@@ -1,4 +1,4 @@
-//! Clients that append: with acknowledgements alone, or in transactions.
+//! Producers, with and without transactions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,14 +15,14 @@ use super::recorder::Timed;
 use super::{APPENDED, key_of};
 use crate::history::{Key, Kind, Op, Value};
 
-/// Values are unique over all clients of a run.
+/// Values are unique across all clients of a run.
 static NEXT_VALUE: AtomicU64 = AtomicU64::new(1);
 
 pub(super) fn next_value() -> u64 {
     NEXT_VALUE.fetch_add(1, Ordering::Relaxed)
 }
 
-/// One appending client.
+/// One producer.
 pub struct Writer(pub Client);
 
 impl Writer {
@@ -32,8 +32,8 @@ impl Writer {
         Record::new(self.0.topic.as_str(), text).with_partition(partition)
     }
 
-    /// Appends to one partition, a few values at a time and with pauses of up to `pause_ms`, until
-    /// told to stop.
+    /// Appends a few values at a time to one partition, with pauses of up to `pause_ms`, until
+    /// stopped.
     pub async fn append(self, partition: i32, pause_ms: u64) {
         let config = ProducerConfig::default()
             .with_linger(Duration::from_millis(1))
@@ -93,7 +93,7 @@ impl Writer {
             process: self.0.process,
             f: "send",
             kind: worst,
-            // Recovery is measured where somebody appends all the time.
+            // Recovery is measured only on the topic that is appended to continuously.
             partition: (self.0.topic == APPENDED).then_some(partition),
             began_ms,
             ended_ms: 0,
@@ -101,8 +101,8 @@ impl Writer {
         });
     }
 
-    /// Appends to a few of many partitions at a time: to those whose number leaves `part` when
-    /// divided by `parts`.
+    /// Appends to a few random partitions at a time, among those whose index modulo `parts` is
+    /// `part`.
     pub async fn scatter(self, part: i32, parts: i32) {
         let config = ProducerConfig::default()
             .with_linger(Duration::from_millis(1))
@@ -127,7 +127,7 @@ impl Writer {
         let _ = tokio::time::timeout(Duration::from_secs(10), producer.close()).await;
     }
 
-    /// Appends to several partitions in transactions, of which some are aborted.
+    /// Appends to several partitions in transactions, some of which are aborted.
     pub async fn transact(self) {
         let config = ProducerConfig::default()
             .with_linger(Duration::from_millis(1))
@@ -138,7 +138,7 @@ impl Writer {
         let mut known: Option<Producer> = None;
         let mut consumer: Option<Consumer> = None;
         while self.0.goes_on() {
-            // Now and then another producer takes the id over.
+            // Occasionally a new producer takes over the transactional id.
             if random.between(0, 40) == 0 {
                 known = None;
             }
@@ -160,7 +160,7 @@ impl Writer {
         }
     }
 
-    /// Reads committed values of all partitions, from their ends on.
+    /// A read_committed consumer of all partitions, starting at their ends.
     async fn follow_all(&self) -> Option<Consumer> {
         let config = ConsumerConfig::default().with_isolation(Isolation::ReadCommitted);
         let places = (0..self.0.partitions).map(|p| (&*self.0.topic, p, StartPosition::Latest));
@@ -176,7 +176,7 @@ impl Writer {
         made.ok()
     }
 
-    /// What a transaction reads before it writes: it waits no longer than a few milliseconds.
+    /// The reads of a transaction before it writes. Waits only a few milliseconds.
     async fn poll_within(&self, consumer: &mut Consumer) -> BTreeMap<Key, Vec<(i64, Value)>> {
         let mut reads: BTreeMap<Key, Vec<(i64, Value)>> = BTreeMap::new();
         let wait = Duration::from_millis(5);
@@ -199,7 +199,7 @@ impl Writer {
         reads
     }
 
-    /// One transaction; false when the producer is of no more use.
+    /// Runs one transaction. Returns false if the producer can no longer be used.
     async fn transact_once(
         &self,
         producer: &Producer,
@@ -226,7 +226,7 @@ impl Writer {
             );
             keys.push(key_of(&self.0.topic, partition));
             values.push(value);
-            // What fails is told by the commit.
+            // The commit reports any send failure.
             deliveries.push(transaction.send(self.record(partition, value, 50)).await);
         }
         if random.between(0, 3) == 0 {
@@ -248,7 +248,7 @@ impl Writer {
         let (kind, offsets) = match &ended {
             Ok(()) if aborts => (Kind::Fail, Vec::new()),
             Ok(()) => (Kind::Ok, offsets_of(&deliveries).await),
-            // The commit was never asked for: it was aborted, or will be when its time is over.
+            // The commit was never requested, so the transaction was aborted or will time out.
             Err(_) if aborts => (Kind::Fail, Vec::new()),
             Err(Error::TransactionFailed { .. }) => (Kind::Fail, Vec::new()),
             Err(_) => (Kind::Info, Vec::new()),
@@ -268,7 +268,7 @@ async fn offsets_of(
     let mut offsets = Vec::new();
     for delivery in deliveries {
         offsets.push(match delivery {
-            // A clone, as a delivery may be waited for once only.
+            // Clone, because a delivery can be awaited only once.
             Ok(delivery) => delivery
                 .clone()
                 .await

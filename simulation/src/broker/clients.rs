@@ -1,4 +1,4 @@
-//! The clients, on a host of their own: those of `tidelog-jepsen`.
+//! Runs the clients of `tidelog-jepsen` on their own simulated host.
 
 use super::cluster::{Change, Cluster, kafka_address};
 use crate::network::{self, Links};
@@ -14,21 +14,21 @@ use tidelog_jepsen::run::recorder::Recorder;
 use tidelog_jepsen::run::{self as jepsen, ending};
 use tokio::time::sleep;
 
-/// How far a run is.
+/// The phase of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Phase {
     /// Topics are being created.
     Beginning,
     Working,
-    /// Nothing new is done.
+    /// The clients start no new operations.
     Ending,
-    /// Everything is read.
+    /// The final reads are complete.
     Ended,
 }
 
 const LOOK_PAUSE: Duration = Duration::from_millis(20);
 
-/// All that the clients do.
+/// The main task of the client host.
 pub async fn run(cluster: Arc<Cluster>, links: Arc<Links>) -> turmoil::Result {
     let brokers: Vec<_> = (1..=cluster.brokers).map(kafka_address).collect();
     let run = Arc::new(jepsen::Run {

@@ -1,4 +1,4 @@
-//! The brokers of one run, and what their tasks, the clients and the run share.
+//! The brokers of one run, and the state shared by their tasks, the clients and the driver.
 
 use super::clients::Phase;
 use crate::entropy::Random;
@@ -20,15 +20,15 @@ use tidelog_jepsen::{Kind, run as jepsen};
 use tidelog_replication::host::Host;
 use tidelog_replication::{BrokerId, GroupId, Node, Partition};
 
-/// Of each topic but those that come and go.
+/// Partitions per topic, except for churned topics.
 const PARTITIONS: i32 = 2;
 /// The brokers in `seed.brokers`. A fourth joins them at the start.
 const SEEDS: usize = 3;
-/// It joins the others later, where there are so many.
+/// The broker that joins later, if the cluster is that large.
 const JOINING: usize = 5;
 const REBUILD_MARKER: &str = "journal.rebuild";
 
-/// What outlives the brokers' crashes, and what their tasks share.
+/// State that survives broker crashes and is shared by their tasks.
 pub struct Cluster {
     pub brokers: usize,
     pub options: jepsen::Options,
@@ -37,15 +37,15 @@ pub struct Cluster {
     machines: BTreeMap<usize, Arc<Machine>>,
     pub history: Mutex<History>,
     running: Mutex<BTreeMap<usize, Arc<Broker>>>,
-    /// Replicas that each broker has shown.
+    /// The replicas last observed on each broker.
     shown: Mutex<BTreeMap<usize, BTreeSet<GroupId>>>,
     state: Mutex<State>,
 }
 
-/// The replicas of a partition, those that are open.
+/// The replicas of a partition. `None` if a replica is not open.
 type Replicas = BTreeMap<BrokerId, Option<Arc<Partition>>>;
 
-/// What the clients of a run do.
+/// Chooses the workloads of a run.
 pub fn workloads(random: &mut Random) -> BTreeSet<String> {
     let mut workloads = BTreeSet::from(["append".to_owned()]);
     for workload in ["txn", "group", "transfers", "churn", "retention"] {
@@ -58,25 +58,25 @@ pub fn workloads(random: &mut Random) -> BTreeSet<String> {
 
 struct State {
     phase: Phase,
-    /// What clients are told; once there are clients.
+    /// The clients' results. `None` until the clients start.
     recorder: Option<Arc<Recorder>>,
-    /// Operations that had ended when all was healed.
+    /// The number of operations that had completed at the time of healing.
     before_healing: Option<usize>,
     changes: Vec<Change>,
-    /// The last broker is there.
+    /// Whether the last broker has joined.
     joined: bool,
 }
 
-/// What is to become of the brokers and their replicas.
+/// A change to the brokers or their replicas.
 #[derive(Debug, Clone, Copy)]
 pub enum Change {
-    /// By this seed, some replicas go to other brokers.
+    /// Reassigns some replicas, chosen by this seed.
     Move(u64),
-    /// Everything leaves the broker.
+    /// Decommissions the broker.
     Drain(usize),
-    /// The broker leads nothing.
+    /// Puts the broker into maintenance.
     Maintain(usize),
-    /// The last two are taken back.
+    /// Reverts `Drain` and `Maintain`.
     Restore,
 }
 
@@ -132,7 +132,7 @@ impl Cluster {
             ("advertised.listeners", kafka_address(broker)),
             ("peer.listener", "0.0.0.0:9094".to_owned()),
             ("seed.brokers", seeds.collect::<Vec<_>>().join(",")),
-            // Small and often, so that files change and are given up within a run.
+            // Small sizes and short intervals, so that files roll and are deleted within a run.
             ("journal.file.bytes", (1 << 20).to_string()),
             ("journal.direct.io", "false".to_owned()),
             ("log.cleaner.backoff.ms", "500".to_owned()),
@@ -142,7 +142,7 @@ impl Cluster {
             ("transaction.state.log.num.partitions", "2".to_owned()),
             ("peer.heartbeat.interval.ms", "100".to_owned()),
             ("peer.suspicion.timeout.ms", "500".to_owned()),
-            // Some of those that are down for longer are replaced.
+            // Short enough that some crashed brokers have their replicas replaced.
             ("broker.dead.timeout.ms", "1500".to_owned()),
         ];
         for (setting, value) in settings {
@@ -152,12 +152,12 @@ impl Cluster {
     }
 }
 
-/// Where clients reach a broker.
+/// A broker's client address.
 pub fn kafka_address(broker: usize) -> String {
     format!("{}:9092", name(broker))
 }
 
-/// All that one broker does until it is crashed.
+/// Runs one broker until it is crashed.
 pub async fn run_broker(cluster: Arc<Cluster>, broker: usize) -> turmoil::Result {
     while broker == JOINING && !cluster.state.lock().joined {
         tokio::time::sleep(Duration::from_millis(10)).await;
@@ -171,7 +171,7 @@ pub async fn run_broker(cluster: Arc<Cluster>, broker: usize) -> turmoil::Result
     Err(running.failed().await.into())
 }
 
-/// What the run wants of it.
+/// The operations that the driver uses.
 impl Cluster {
     pub fn phase(&self) -> Phase {
         self.state.lock().phase
@@ -181,7 +181,7 @@ impl Cluster {
         self.state.lock().phase = phase;
     }
 
-    /// There are clients.
+    /// Registers the recorder once the clients start.
     pub fn record(&self, recorder: &Arc<Recorder>) {
         self.state.lock().recorder = Some(recorder.clone());
     }
@@ -197,7 +197,7 @@ impl Cluster {
         self.state.lock().before_healing.is_some()
     }
 
-    /// Whether every partition that is appended to has taken something since all was healed.
+    /// Whether every partition of the `append` topic has accepted a write since healing.
     pub fn has_recovered(&self) -> bool {
         let state = self.state.lock();
         let (Some(recorder), Some(before)) = (&state.recorder, state.before_healing) else {
@@ -214,7 +214,7 @@ impl Cluster {
         std::mem::take(&mut self.state.lock().changes)
     }
 
-    /// The replicas of every partition, as the brokers that should have them say.
+    /// The replicas of every partition, according to the newest metadata.
     fn replicas(&self) -> BTreeMap<GroupId, (String, Replicas)> {
         let running = self.running.lock();
         let newest = running.values().map(|b| b.cluster.metadata.load_full());
@@ -236,7 +236,7 @@ impl Cluster {
         all
     }
 
-    /// The newest metadata that any broker has.
+    /// The highest metadata index that any broker has applied.
     pub fn newest_metadata(&self) -> u64 {
         let running = self.running.lock();
         let indexes = running
@@ -245,8 +245,8 @@ impl Cluster {
         indexes.max().unwrap_or(0)
     }
 
-    /// Whether all brokers have these metadata, or newer ones. One whose disk does not answer yet
-    /// may be behind.
+    /// Whether all brokers have applied at least this metadata index. A broker whose disk is still
+    /// slow may lag.
     pub fn know(&self, metadata: u64) -> bool {
         let running = self.running.lock();
         let mut indexes = running
@@ -255,13 +255,13 @@ impl Cluster {
         indexes.all(|index| index >= metadata)
     }
 
-    /// Whether a broker has replicas that are not rebuilt yet.
+    /// Whether any broker is still rebuilding its replicas.
     fn is_rebuilding(&self) -> bool {
         let marker = |broker: usize| self.dir.join(broker.to_string()).join(REBUILD_MARKER);
         (1..=self.brokers).any(|broker| marker(broker).exists())
     }
 
-    /// Whether every replica is open where it belongs, and starts and ends where the others do.
+    /// Whether every assigned replica is open and has the same start and end offsets as the others.
     pub fn is_settled(&self) -> bool {
         let all = self.replicas();
         let offsets = |r: &Arc<Partition>| r.log().log_start_offset()..r.log().log_end_offset();
@@ -274,7 +274,7 @@ impl Cluster {
             })
     }
 
-    /// Checks what clients were told, and the whole logs of all replicas.
+    /// Checks the client history, and compares the complete logs of all replicas.
     pub fn check(&self) {
         let mut found = Vec::new();
         if let Some(recorder) = &self.state.lock().recorder {
@@ -286,7 +286,7 @@ impl Cluster {
             let report = check::all(&observed.history);
             found.extend(report.anomalies.iter().map(|a| format!("{a:?}")));
             if !report.is_valid() && report.anomalies.is_empty() {
-                found.push("nothing was acknowledged, or nothing read".to_owned());
+                found.push("nothing was acknowledged, or nothing was read".to_owned());
             }
         }
         for (name, replicas) in self.replicas().values() {
@@ -295,7 +295,7 @@ impl Cluster {
                 read(partition, log.log_start_offset(), log.log_end_offset())
             };
             let open = replicas.values().flatten();
-            // Each replica compacts by itself.
+            // Skip compacted logs, because each replica compacts independently.
             let logs: Vec<_> = open
                 .filter(|p| !p.log().is_compacted())
                 .map(whole)
@@ -341,7 +341,7 @@ impl run::Cluster for Cluster {
         }
         let state = self.state.lock();
         if let Some(recorder) = &state.recorder {
-            lines.push(format!("told: {:?}", recorder.observed().errors));
+            lines.push(format!("client errors: {:?}", recorder.observed().errors));
         }
         lines.join("\n")
     }
@@ -379,11 +379,11 @@ impl run::Cluster for Cluster {
 
     fn damage_journal(&self, broker: usize) -> bool {
         let dir = self.dir.join(broker.to_string());
-        // A majority must stay intact, also of two replicas.
+        // A majority must stay intact, even for a partition with two replicas.
         if self.is_rebuilding() || !dir.join("journal").exists() {
             return false;
         }
-        // What a broker does when it finds corruption, which the tests of `storage` cover.
+        // Mimic what a broker does when it detects corruption, which the `storage` tests cover.
         std::fs::write(dir.join(REBUILD_MARKER), "").expect("the marker is written");
         std::fs::remove_dir_all(dir.join("journal")).expect("the journal is removed");
         true

@@ -1,6 +1,6 @@
-//! Whole brokers, and the clients and checkers of `tidelog-jepsen`: coordinators, transactions,
-//! groups, compaction, topics that come and go, moves of replicas. One run: brokers and clients,
-//! faults for a while, then peace, in which everything must come to rest and be found as it was
+//! Simulates complete brokers with the clients and checkers of `tidelog-jepsen`, covering
+//! coordinators, transactions, groups, compaction, topic churn and reassignments. A run injects
+//! faults for a while, then heals the cluster, which must converge and contain everything that was
 //! acknowledged.
 
 mod clients;
@@ -14,19 +14,19 @@ use clients::Phase;
 use cluster::Cluster;
 use std::time::Duration;
 
-/// Topics are there, after so long.
+/// The topics must be created within this time.
 const BEGIN_LIMIT: Duration = Duration::from_secs(60);
-/// Appends are acknowledged again so long after healing. A client may have learnt not to hurry.
+/// Appends must be acknowledged within this time after healing. It allows for a client's backoff.
 const RECOVERY_LIMIT: Duration = Duration::from_secs(15);
-/// Moves have ended, clients are answered and have read everything so long after that.
+/// After that, reassignments must finish and clients must read everything within this time.
 const END_LIMIT: Duration = Duration::from_secs(240);
-/// And then all replicas have the same.
+/// Then all replicas must converge within this time.
 const SETTLE_LIMIT: Duration = Duration::from_secs(30);
 
-/// Does one run.
+/// Runs one simulation.
 ///
 /// # Errors
-/// What must not have been.
+/// Returns the violations that were found.
 pub fn run(options: &Options) -> Result<Report, Vec<String>> {
     let mut random = Random::new(options.seed, 1);
     let brokers = if random.one_in(3) { 5 } else { 3 };
@@ -50,7 +50,7 @@ pub fn run(options: &Options) -> Result<Report, Vec<String>> {
 
 impl Run<'_, Cluster> {
     fn faults_and_peace(&mut self, mut random: Random) -> Result<(), String> {
-        self.until("topics are there", BEGIN_LIMIT, |cluster| {
+        self.until("the topics are created", BEGIN_LIMIT, |cluster| {
             cluster.phase() == Phase::Working
         })?;
         let begin = self.hosts.sim.elapsed() + random.millis(500, 3_000);
@@ -65,7 +65,7 @@ impl Run<'_, Cluster> {
         self.note("healed");
         self.cluster.heal();
         self.until(
-            "every partition takes appends again",
+            "every partition accepts appends again",
             RECOVERY_LIMIT,
             |cluster| cluster.has_recovered(),
         )?;
@@ -77,7 +77,7 @@ impl Run<'_, Cluster> {
         self.until("clients have read everything", END_LIMIT, |cluster| {
             cluster.phase() == Phase::Ended
         })?;
-        self.until("all replicas have the same", SETTLE_LIMIT, |cluster| {
+        self.until("all replicas have converged", SETTLE_LIMIT, |cluster| {
             cluster.is_settled()
         })?;
         self.cluster.check();
