@@ -2,7 +2,7 @@
 
 use kafka_protocol::error::ResponseError;
 
-/// An error for a client: Kafka's code and a text.
+/// An error for a client: a Kafka error code and a message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refused {
     pub error: ResponseError,

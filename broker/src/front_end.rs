@@ -1,6 +1,6 @@
-//! What front ends stand on that do not speak Kafka's protocol, such as pages for browsers: they find
-//! out who their user is, and ask the cluster in that user's name. So nobody gets by another door
-//! what the rules do not allow.
+//! The broker's interface for front ends that do not speak the Kafka protocol, such as the web
+//! console. A front end authenticates its user and sends requests on that user's behalf, so the
+//! same ACLs apply as for Kafka clients.
 
 mod figures;
 mod inside;
@@ -36,10 +36,10 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 use turns::Turns;
 
-/// Bytes that are under way in either direction of a connection.
+/// The buffer size of an in-process connection, per direction.
 const UNDER_WAY: usize = 256 << 10;
 
-/// A broker, for its front ends.
+/// A front end's handle to the broker.
 #[derive(Clone)]
 pub struct FrontEnd {
     clients: Clients,
@@ -84,7 +84,9 @@ impl FrontEnd {
         let outcome = match exchange.next(&knowledge, message.as_bytes()).await {
             Step::LoggedIn(proof) if !proof.by_token => Ok(()),
             Step::Refused(Refusal { reason, .. }) => Err(reason),
-            Step::LoggedIn(_) | Step::Answer(_) => Err("it is not a password".to_owned()),
+            Step::LoggedIn(_) | Step::Answer(_) => {
+                Err("the credential is not a password".to_owned())
+            }
         };
         let listener = self.listener();
         let who = Principal::named(&user.name);
@@ -95,7 +97,7 @@ impl FrontEnd {
         outcome.is_ok()
     }
 
-    /// By whose addresses front ends reach brokers.
+    /// The listener whose addresses front ends use to reach brokers.
     fn listener(&self) -> Listener {
         let cluster = &self.broker().cluster;
         let image = cluster.metadata.load();
@@ -160,7 +162,7 @@ impl House for FrontEnd {
         let image = cluster.metadata.load();
         let here = image.brokers.get(&cluster.id);
         let address = here.and_then(|broker| broker.address_for(&self.listener().name));
-        // One that has not registered yet is asked before it knows where it is.
+        // A broker that has not registered yet has no advertised address.
         address.map_or_else(|| HERE.to_owned(), |(host, port)| at(host, port))
     }
 
@@ -224,7 +226,7 @@ impl House for FrontEnd {
             let decision = broker.access.decide(who, Operation::Describe, named);
             decision.is_allowed
         };
-        // Of many thousands each has to be judged.
+        // Authorizing thousands of topics can be slow.
         blocking(|| image.topics.values().filter(sees).map(listed).collect())
     }
 
@@ -268,7 +270,7 @@ fn listed(topic: &Arc<Topic>) -> Listed {
     }
 }
 
-/// Where a front end's own broker always is.
+/// A placeholder address that always reaches the front end's own broker.
 const HERE: &str = "localhost:0";
 
 fn at(host: &str, port: u16) -> String {

@@ -1,4 +1,4 @@
-//! What this broker answers others.
+//! Handles RPCs from other brokers.
 
 use crate::broker::Broker;
 use crate::controller::quorum;
@@ -17,7 +17,7 @@ use prost::Message as _;
 use std::sync::{Arc, Weak};
 use tidelog_replication::{BrokerId, Calls};
 
-/// Answers for a broker.
+/// The RPC handler of a broker.
 pub struct Answers {
     broker: Weak<Broker>,
     unfetched: Arc<Unfetched>,
@@ -40,8 +40,8 @@ impl Calls for Answers {
                 (Some(broker), Ok(PeerRequest { call: Some(call) })) => {
                     answer(&broker, &unfetched, call).await
                 }
-                // One the caller does not understand: of another version, or of a broker that
-                // stops.
+                // The request is from another version, or this broker is stopping. The caller
+                // treats the empty reply as an error.
                 _ => PeerReply::default(),
             };
             Bytes::from(reply.encode_to_vec())

@@ -1,9 +1,9 @@
-//! What can be allowed, in Kafka's words: operations on resources.
+//! Kafka's ACL operations and resource types.
 
 use std::fmt;
 pub use tidelog_proto_kafka::acl::{CLUSTER, Operation, ResourceType};
 
-/// An operation on a kind of resource.
+/// An operation on a resource type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Right {
     pub operation: Operation,

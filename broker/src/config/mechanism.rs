@@ -2,16 +2,16 @@
 
 use std::fmt;
 
-/// How somebody logs in.
+/// A SASL mechanism.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mechanism {
-    /// Name and password as they are.
+    /// User name and password in clear text.
     Plain,
-    /// RFC 5802 with SHA-256: a proof that one knows the password.
+    /// RFC 5802 with SHA-256: a proof of knowing the password.
     ScramSha256,
-    /// The same with SHA-512.
+    /// RFC 5802 with SHA-512.
     ScramSha512,
-    /// RFC 7628: a token that somebody trusted has signed.
+    /// RFC 7628: a token signed by a trusted issuer.
     OAuthBearer,
 }
 
@@ -23,7 +23,7 @@ impl Mechanism {
         Mechanism::OAuthBearer,
     ];
 
-    /// By its registered name.
+    /// Looks up a mechanism by its registered name.
     pub fn find(name: &str) -> Option<Mechanism> {
         Mechanism::ALL.into_iter().find(|m| m.name() == name)
     }
@@ -37,7 +37,7 @@ impl Mechanism {
         }
     }
 
-    /// Whether it is the passwords of our own users that it checks.
+    /// Whether the mechanism verifies the passwords of this cluster's users.
     pub fn is_by_password(self) -> bool {
         self != Mechanism::OAuthBearer
     }

@@ -9,10 +9,10 @@ use crate::metadata::command::{Command, Refusal};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// How many rules one command changes at most, so that none is too large to be sent.
+/// The most ACLs that one command changes, which bounds its size.
 const AT_ONCE: usize = 1000;
 
-/// Makes rules; what came of each. One that is there already is made.
+/// Creates ACLs and returns the result for each. Creating an existing ACL succeeds.
 pub async fn create(cluster: &Cluster, rules: &[Rule]) -> Vec<Result<(), Refused>> {
     let mut made = Vec::with_capacity(rules.len());
     for some in rules.chunks(AT_ONCE) {
@@ -26,7 +26,7 @@ pub async fn create(cluster: &Cluster, rules: &[Rule]) -> Vec<Result<(), Refused
     made
 }
 
-/// Takes rules away: what came of each of those that were still there.
+/// Removes ACLs and returns the result for each one that still existed.
 pub async fn remove(
     cluster: &Cluster,
     rules: BTreeSet<Arc<Rule>>,

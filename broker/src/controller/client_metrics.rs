@@ -6,7 +6,7 @@ use crate::cluster::Cluster;
 use crate::metadata::client_metrics::KEEPER;
 use std::collections::BTreeMap;
 
-/// Sets or, with `None`, takes back settings of a subscription.
+/// Sets or, with `None`, deletes settings of a subscription.
 pub async fn alter(
     cluster: &Cluster,
     name: &str,

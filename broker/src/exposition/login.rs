@@ -1,4 +1,4 @@
-//! What operators watch of listeners with a login.
+//! Authentication metrics of SASL listeners.
 
 use crate::listeners::login::Gate;
 use std::fmt::Write as _;
@@ -10,22 +10,20 @@ type Count = fn(&Gate) -> &AtomicU64;
 pub const METRICS: [(&str, &str, Count); 4] = [
     (
         "successful_authentications",
-        "Clients that have logged in",
+        "Successful authentications",
         |gate| &gate.accepted,
     ),
     (
         "reauthentications",
-        "Logins renewed on a connection that goes on",
+        "Successful re-authentications on an existing connection",
         |gate| &gate.renewed,
     ),
-    (
-        "failed_authentications",
-        "Clients that could not log in",
-        |gate| &gate.refused,
-    ),
+    ("failed_authentications", "Failed authentications", |gate| {
+        &gate.refused
+    }),
     (
         "expired_authentications",
-        "Connections closed because a login had not been renewed",
+        "Connections closed because the session expired without re-authentication",
         |gate| &gate.expired,
     ),
 ];

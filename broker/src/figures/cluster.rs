@@ -1,5 +1,4 @@
-//! The cluster from the memory of its brokers: what this one knows of all, and what each says of
-//! itself.
+//! The cluster's state, combined from the local metadata and each broker's own report.
 
 use super::Collector;
 use super::told::{self, NAMED_MAX};
@@ -15,10 +14,10 @@ use tidelog_broker_api::figures::{Broker, Cluster, Series, Told};
 use tidelog_proto_kafka::TopicPartition;
 use tidelog_replication::BrokerId;
 
-/// A broker that takes longer is shown without what it would have said.
+/// A broker that takes longer to respond is shown without its report.
 const CALL_LIMIT: Duration = Duration::from_secs(1);
 
-/// Looks here, and asks all brokers.
+/// Reads the local metadata and requests a report from every broker.
 pub async fn look(collector: &Collector) -> Cluster {
     let mut state = blocking(|| known_here(collector));
     let asked = state.brokers.iter().map(|other| async {
@@ -34,7 +33,7 @@ pub async fn look(collector: &Collector) -> Cluster {
     state
 }
 
-/// Asks this broker or another one.
+/// Requests statistics from this broker or another one.
 async fn ask(collector: &Collector, of: BrokerId, asked: FiguresAsked) -> Option<ToldFigures> {
     let asked = AskFigures { asked: Some(asked) };
     if of == collector.cluster.id {
@@ -45,7 +44,7 @@ async fn ask(collector: &Collector, of: BrokerId, asked: FiguresAsked) -> Option
     reply.ok()?.figures
 }
 
-/// What all living brokers answer.
+/// Requests statistics from all live brokers.
 pub async fn ask_all(collector: &Collector, asked: &FiguresAsked) -> Vec<(BrokerId, ToldFigures)> {
     let alive = collector.cluster.node.alive_brokers().into_iter();
     let asked = alive.map(|id| async move { Some((id, ask(collector, id, asked.clone()).await?)) });

@@ -18,7 +18,7 @@ macro_rules! numbered {
             /// All values that have a name.
             pub const EVERY: &[$name] = &[$($name::$variant),*];
 
-            /// The value with this number in Kafka's protocol.
+            /// Returns the value with this code in Kafka's protocol.
             pub fn of(number: i8) -> $name {
                 $name::known(number).unwrap_or($name::Other(number))
             }
@@ -49,7 +49,7 @@ numbered! {
         All = 2,
         /// Read records, or consume as a member of a group.
         Read = 3,
-        /// Write records, or use a transactional id.
+        /// Write records, or use a transactional ID.
         Write = 4,
         /// Create topics.
         Create = 5,
@@ -86,7 +86,7 @@ numbered! {
         Group = 3,
         /// The cluster, whose name is always `kafka-cluster`.
         Cluster = 4,
-        /// Transactional ids.
+        /// Transactional IDs.
         TransactionalId = 5,
         /// Delegation tokens, by id.
         DelegationToken = 6,

@@ -6,33 +6,33 @@ use std::io;
 use std::time::Duration;
 use tidelog_storage::error::StorageError;
 
-/// Checkpoints a group, and waits until that is durable. Blocks on the disk.
+/// Checkpoints a group and waits until the checkpoint is durable. Blocks on the disk.
 ///
 /// # Errors
-/// Only of a group that is stopped or removed: there is no checkpoint.
+/// Fails only if the group is stopped or removed, in which case no checkpoint was taken.
 pub(crate) fn checkpoint_durably(log: &GroupLog, machine: &GroupMachine) -> io::Result<()> {
     checkpoint_group(log, machine)?;
     if log.sync() { Ok(()) } else { Err(stopped()) }
 }
 
-/// Checkpoints a group; blocks on the disk, and waits for room on a full one.
+/// Checkpoints a group. Blocks on the disk, and waits for free space if it is full.
 ///
 /// # Errors
-/// When the group was stopped meanwhile: the journal still needs what it has of it.
+/// Fails if the group was stopped in the meantime; the journal must then keep its records.
 pub(crate) fn checkpoint_group(log: &GroupLog, machine: &GroupMachine) -> io::Result<()> {
     loop {
         match machine.checkpoint(log) {
             Ok(()) => return Ok(()),
             Err(_) if log.is_closed() => return Ok(()),
             Err(StorageError::DiskFull { .. }) if machine.is_stopping() => return Err(stopped()),
-            // The journal keeps its files until there is room again.
+            // The journal keeps its files until there is free space again.
             Err(StorageError::DiskFull { .. }) => std::thread::sleep(Duration::from_millis(500)),
             Err(error) => end_after_failed_sync(&error),
         }
     }
 }
 
-/// A segment that cannot be synced must not be relied on, nor tried again.
+/// Aborts the process. After a failed sync the segment cannot be trusted, and retrying is unsafe.
 pub(crate) fn end_after_failed_sync(error: &StorageError) -> ! {
     tracing::error!("checkpoint failed: {error}");
     std::process::abort();

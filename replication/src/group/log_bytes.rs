@@ -10,7 +10,7 @@ pub const TARGET_BYTES: u64 = 24 * 1024 * 1024;
 #[derive(Default)]
 pub struct LogBytes {
     held: AtomicU64,
-    /// Woken when they become more than [`TARGET_BYTES`].
+    /// Notified when the total exceeds [`TARGET_BYTES`].
     pub much: Notify,
 }
 

@@ -5,9 +5,9 @@ use super::{Group, State};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Whether a replica is used.
+/// Whether a replica is in use.
 pub enum Use {
-    /// Since then it was not.
+    /// The time of its last event.
     Last(Instant),
     Rests,
 }
@@ -28,7 +28,7 @@ impl Group {
         }
     }
 
-    /// Whether nothing was asked of it for so long.
+    /// Whether the replica has been unused for at least `time`.
     pub(crate) fn is_idle(&self, time: Duration) -> bool {
         match self.state.lock().used {
             Use::Last(at) => at.elapsed() >= time,
@@ -36,7 +36,7 @@ impl Group {
         }
     }
 
-    /// Whether it has given back what it can, as nothing was asked of it for long.
+    /// Whether the replica is idle and has released its resources.
     pub(crate) fn rests(&self) -> bool {
         matches!(self.state.lock().used, Use::Rests)
     }

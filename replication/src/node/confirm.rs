@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 /// How long a fetch waits for broker leases before it asks the followers of each partition.
 const RENEWAL_WAIT: Duration = Duration::from_millis(50);
-/// How long it waits for those followers. Records of other partitions wait with it.
+/// How long a fetch waits for those followers. This also delays its records from other partitions.
 const CONFIRMATION_WAIT: Duration = Duration::from_secs(1);
 
 impl Node {

@@ -1,11 +1,12 @@
-//! Checkpoints of one group, and of all for the journal, which gives up its older files then.
+//! Checkpoints of one group, and of all groups so that the journal can release its older files.
 
 use super::NodeShared;
 use crate::group::checkpoint::checkpoint_group;
 use tidelog_storage::journal::{Checkpointer, Journal};
 use tidelog_storage::log::in_turn_to_sync;
 
-/// What should be written a group between two checkpoints, each of which syncs a file a group.
+/// Target journal bytes per group between two checkpoints, since each checkpoint syncs one file per
+/// group.
 const BYTES_APART: u64 = 128 * 1024;
 
 impl Checkpointer for NodeShared {
@@ -14,8 +15,8 @@ impl Checkpointer for NodeShared {
     }
 
     fn checkpoint(&self, journal: &Journal) -> bool {
-        // Groups not open yet are carried over as they are. The lock keeps a group from moving from
-        // one kind to the other in between, which would leave it out.
+        // Groups that are not open yet are carried over unchanged. The lock prevents a group from
+        // being opened between the two steps, which would leave it out.
         let mut logs: Vec<_> = {
             let recovered = self.recovered.lock();
             for (group, state) in recovered.iter() {
@@ -24,7 +25,8 @@ impl Checkpointer for NodeShared {
             let logs = self.logs.read();
             logs.iter().map(|(id, open)| (*id, open.clone())).collect()
         };
-        // What was made together lies together in the file system's tables.
+        // Files created together are adjacent in the file system's tables, so sync them in that
+        // order.
         logs.sort_unstable_by_key(|(id, _)| *id);
         let mut complete = true;
         for (_, (log, machine)) in in_turn_to_sync(&logs, |(_, (_, machine))| machine.log()) {

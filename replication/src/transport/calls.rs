@@ -4,8 +4,8 @@ use crate::ids::BrokerId;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
-/// Answers the calls of other brokers, and of this one to itself; implemented by the broker crate.
+/// Handles RPCs from other brokers and from this one. Implemented by the broker crate.
 pub trait Calls: Send + Sync + 'static {
-    /// Called in the order of arrival; must not wait. The future is the reply.
+    /// Called in order of arrival; must not block. The future resolves to the response.
     fn handle(&self, from: BrokerId, request: Bytes) -> BoxFuture<'static, Bytes>;
 }

@@ -1,12 +1,11 @@
-//! Logins: how a client proves who it is, by the mechanisms of SASL, whatever protocol carries its
-//! messages.
+//! SASL authentication, independent of the protocol that carries its messages.
 //!
-//! An [`Exchange`] takes them one after the other and says what to answer, until it knows whose the
-//! connection is or that nobody is let in. What it goes by is [`Knowledge`]: the users of the
-//! metadata, delegation tokens, and whoever signs bearer tokens.
+//! An [`Exchange`] processes the client's messages in order and produces the responses, until the
+//! client is authenticated or rejected. It consults the [`Knowledge`]: the users in the metadata,
+//! delegation tokens and the issuers of bearer tokens.
 //!
-//! Whether a user exists is nobody's business who cannot log in: unknown users look like known ones
-//! with another password, in what is answered and in the time it takes (`decoy`).
+//! An unauthenticated client must not learn whether a user exists. An unknown user gets the same
+//! responses and timing as a known user with a wrong password (`decoy`).
 
 pub mod credential;
 mod decoy;
@@ -25,7 +24,7 @@ use crate::config::Mechanism;
 use crate::metadata::access::users::ScramHash;
 
 impl Mechanism {
-    /// Of the mechanisms that have one.
+    /// The hash of a SCRAM mechanism.
     fn hash(self) -> Option<ScramHash> {
         match self {
             Mechanism::ScramSha256 => Some(ScramHash::Sha256),

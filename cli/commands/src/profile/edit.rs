@@ -1,5 +1,4 @@
-//! Changes of the file of profiles, as text: what people wrote beside them stays, comments
-//! included.
+//! Edits the profiles file as text, preserving comments and formatting elsewhere.
 
 use super::login::{Pem, Secret};
 use super::{Profile, Profiles};
@@ -107,7 +106,7 @@ fn with_line_endings_of(original: &str, edited: String) -> String {
     }
 }
 
-/// As a string of TOML.
+/// Quotes `text` as a TOML string.
 fn quoted(text: &str) -> String {
     Value::String(text.to_owned()).to_string()
 }
@@ -283,7 +282,7 @@ password = \"secret\"
             &profile("c:1"),
         )
         .unwrap_err();
-        // A table may be opened in two ways.
+        // A table can be defined in two ways.
         add(
             "[profiles]\na = { bootstrap = \"x:1\" }",
             "b",

@@ -1,4 +1,4 @@
-//! Which topics a member may know of.
+//! Which topics a member is authorized to see.
 
 use crate::acl::{Operation, Principal, ResourceType};
 use crate::security::AccessControl;
@@ -6,7 +6,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// By default all.
+/// The topics that a member may describe. The default allows all topics.
 #[derive(Clone, Default)]
 pub struct Sight(Option<Member>);
 
@@ -43,7 +43,7 @@ impl Sight {
     }
 }
 
-/// Of the same member by the same address.
+/// Equal if the principal and the address are the same.
 impl PartialEq for Sight {
     fn eq(&self, other: &Sight) -> bool {
         let who = |sight: &Sight| {
@@ -59,8 +59,8 @@ impl Eq for Sight {}
 impl fmt::Debug for Sight {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
-            None => f.write_str("Sight of all"),
-            Some(member) => write!(f, "Sight of {}", member.principal),
+            None => f.write_str("Visibility(all topics)"),
+            Some(member) => write!(f, "Visibility({})", member.principal),
         }
     }
 }

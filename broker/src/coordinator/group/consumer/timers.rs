@@ -5,7 +5,7 @@ use super::member::{Member, MemberState};
 use super::settings::ConsumerGroupSettings;
 
 impl ConsumerGroup {
-    /// Begins the timers of all members, after a replay.
+    /// Starts the timers of all members after a replay.
     pub fn start_timers(&mut self, clock_ms: i64, settings: &ConsumerGroupSettings) {
         for (id, member) in &self.members {
             let timers = self.timers.of(id);
@@ -26,7 +26,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// After the member's assignment has changed.
+    /// Restarts the rebalance timer after the member's assignment has changed.
     pub(super) fn renew_rebalance(&mut self, id: &str, clock_ms: i64) {
         if let Some(member) = self.members.get(id) {
             let deadline = rebalance_deadline(member, clock_ms);
@@ -40,7 +40,7 @@ fn session_timeout(member: &Member, settings: &ConsumerGroupSettings) -> i64 {
     i64::from(own.map_or(settings.session_timeout_ms, |c| c.session_timeout_ms))
 }
 
-/// Members of the classic protocol have the timers `join` and `sync` instead.
+/// Classic members use the `join` and `sync` timers instead.
 fn rebalance_deadline(member: &Member, clock_ms: i64) -> Option<i64> {
     let revoking = member.current.state == MemberState::UnrevokedPartitions;
     (revoking && member.metadata.classic.is_none())

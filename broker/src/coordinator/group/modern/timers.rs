@@ -20,10 +20,10 @@ impl Timers {
     /// The earliest deadline, and the reason to log when it passes.
     fn first(&self) -> Option<(i64, &'static str)> {
         [
-            (self.session, "its session expired"),
+            (self.session, "session timeout expired"),
             (self.rebalance, "it did not revoke its assignment in time"),
             (self.join, "it did not rejoin in time"),
-            (self.sync, "it did not fetch its assignment in time"),
+            (self.sync, "did not sync within the rebalance timeout"),
         ]
         .into_iter()
         .filter_map(|(deadline, reason)| Some((deadline?, reason)))

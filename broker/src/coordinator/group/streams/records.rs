@@ -1,8 +1,8 @@
 //! The records of a streams group in `__consumer_offsets`, in Kafka's formats
 //! (`group-coordinator/src/main/resources/common/message/StreamsGroup*.json`).
 //!
-//! A key begins with the record's type, a value with its version, 0. Keys are written in the fixed
-//! form, values in the flexible one. Tags this build does not know are skipped.
+//! A key begins with the record type, and a value with its version, 0. Keys use the non-flexible
+//! encoding, values the flexible one. Unknown tags are skipped.
 
 mod assignment;
 mod member_metadata;
@@ -29,19 +29,19 @@ const TOPOLOGY: i16 = 23;
 const VALIDATED_EPOCH: u32 = 0;
 const SETTINGS: u32 = 1;
 
-/// Value of a group.
+/// The value of a group's metadata record.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct GroupMetadata {
     pub epoch: i32,
-    /// Changes with the topics that the topology needs; 0 without any.
+    /// A hash of the metadata of the topics that the topology needs; 0 if there are none.
     pub metadata_hash: i64,
-    /// The topology for which all topics were there; `None` while some are missing.
+    /// The epoch of the topology for which all topics existed; `None` while some are missing.
     pub validated_topology: Option<i32>,
-    /// Settings that the last assignment was made with.
+    /// The settings that the last assignment was computed with.
     pub settings: BTreeMap<String, String>,
 }
 
-/// What a record says of its group; `None` is a tombstone.
+/// The change that one record makes to its group. `None` is a tombstone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
     Group(Option<GroupMetadata>),
@@ -66,7 +66,7 @@ impl Change {
         }
     }
 
-    /// As it is written for `group`.
+    /// Encodes the change as a record of `group`.
     pub fn encode(&self, group: &str) -> NewRecord {
         let (kind, member) = match self {
             Change::Group(_) => (METADATA, None),
@@ -104,7 +104,7 @@ impl Change {
     }
 }
 
-/// One tagged field; how many there are comes before the first.
+/// Writes one tagged field. The caller writes the number of fields first.
 fn tag(w: &mut Writer, tag: u32, write: impl FnOnce(&mut Writer)) {
     let mut field = Writer::default();
     write(&mut field);
@@ -152,7 +152,7 @@ fn read_group_metadata(r: &mut Reader<'_>) -> Result<GroupMetadata, Malformed> {
     r.tagged(|tag, r| {
         match tag {
             VALIDATED_EPOCH => v.validated_topology = Some(r.i32()?).filter(|epoch| *epoch >= 0),
-            // Null is a count of 0, and no settings have one of 1.
+            // Both a null array (count 0) and an empty one (count 1) take a single byte.
             SETTINGS if r.remaining() > 1 => v.settings = read_pairs(r)?,
             _ => {}
         }
@@ -161,10 +161,10 @@ fn read_group_metadata(r: &mut Reader<'_>) -> Result<GroupMetadata, Malformed> {
     Ok(v)
 }
 
-/// Reads a record; `Ok(None)` when its key is of another kind.
+/// Decodes a record. Returns `Ok(None)` if its key is of another type.
 ///
 /// # Errors
-/// When it is of a streams group and cannot be read.
+/// Fails if a streams group record is malformed.
 pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<GroupRecord>, Malformed> {
     let mut reader = Reader::new(key);
     let kind = reader.i16()?;

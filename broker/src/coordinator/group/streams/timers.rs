@@ -4,13 +4,13 @@ use super::group::StreamsGroup;
 use super::member::{Member, MemberState};
 use super::settings::StreamsGroupSettings;
 
-/// How long news of topics may take to reach a coordinator that has just taken over.
+/// How long topic metadata may take to reach a new coordinator.
 const CATCH_UP_MS: i64 = 10_000;
 
 impl StreamsGroup {
-    /// Begins what is not durable, after a replay.
+    /// Initializes the non-durable state after a replay.
     pub fn start(&mut self, clock_ms: i64, leader_epoch: i32, settings: &StreamsGroupSettings) {
-        // Members compare it with what an earlier coordinator has told them.
+        // Members compare this with the epoch that they got from an earlier coordinator.
         self.endpoints_epoch = leader_epoch.wrapping_shl(16);
         self.trusts_from_ms = Some(clock_ms + CATCH_UP_MS);
         for (id, member) in &self.members {
@@ -30,7 +30,7 @@ impl StreamsGroup {
         self.timers.of(id).session = Some(deadline);
     }
 
-    /// After what the member has to give up has changed.
+    /// Restarts the rebalance timer after the member's tasks pending revocation have changed.
     pub(super) fn renew_rebalance(&mut self, id: &str, clock_ms: i64) {
         if let Some(member) = self.members.get(id) {
             let deadline = rebalance_deadline(member, clock_ms);

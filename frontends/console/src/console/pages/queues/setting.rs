@@ -1,4 +1,4 @@
-//! One setting of a queue, to be changed or taken back.
+//! Changes or resets one setting of a queue.
 
 use super::settings::find;
 use super::{About, Tab};
@@ -33,7 +33,7 @@ struct Page {
 #[serde(default)]
 struct Given {
     value: String,
-    /// `yes`: the queue's own value goes, whatever `value` says.
+    /// `yes` deletes the override and ignores `value`.
     reset: String,
 }
 
