@@ -1,5 +1,5 @@
-// What HTML cannot do by itself. Every page is complete without it.
-// Pages with a script of their own import what they need from the files beside this one.
+// Progressive enhancements. Every page works without JavaScript.
+// Pages with their own script import the modules in this directory.
 
 import { offerCopies } from "./copies.js";
 import { offerDetails } from "./details.js";
@@ -13,14 +13,14 @@ offerDetails(document);
 
 const jump = document.querySelector("[data-jump]");
 jump.addEventListener("click", (event) => {
-  // Whoever wants it in another tab gets the page.
+  // A modified click opens the page in a new tab or window.
   if (event.ctrlKey || event.metaKey || event.shiftKey) return;
   event.preventDefault();
   openJump();
 });
 listen(document.querySelector("[data-keys]"));
 
-// A second click on a button does not change things twice.
+// Prevents a double click from submitting a form twice.
 const sent = new WeakMap();
 document.addEventListener("submit", (event) => {
   const form = event.target;

@@ -1,4 +1,4 @@
-// A dialog that leads to any page, topic or group by a part of its name. `/ui/jump` finds them.
+// A dialog that searches pages, topics and groups by name, using `/ui/jump`.
 
 import { make } from "./make.js";
 
@@ -51,7 +51,7 @@ const build = () => {
     const next = places.indexOf(document.activeElement) + step;
     places[(next + places.length) % places.length].focus();
   });
-  // A click beside the dialog.
+  // A click on the backdrop closes the dialog.
   dialog.addEventListener("click", (event) => event.target === dialog && dialog.close());
   document.body.append(dialog);
   return { dialog, input, find };

@@ -1,16 +1,16 @@
-// Keys for those who like them. `?` tells them, and there they can be turned off, for people whose
-// speech or whose tools press keys by accident.
+// Keyboard shortcuts. `?` opens a dialog that lists them and can disable them, because speech input
+// and assistive tools can trigger them by accident.
 
 import { openJump } from "./jump.js";
 import { make } from "./make.js";
 
 const KEYS = [
-  [["Ctrl", "K"], "go to a page, topic or group by its name"],
-  [["/"], "find on this page, or anywhere"],
+  [["Ctrl", "K"], "go to a page, topic or group by name"],
+  [["/"], "search this page, or the whole console"],
   [["j"], "next row"],
-  [["k"], "row before"],
-  [["Enter"], "open it"],
-  [["?"], "these keys"],
+  [["k"], "previous row"],
+  [["Enter"], "open the selected row"],
+  [["?"], "show shortcuts"],
 ];
 
 /** The menu's pages, by the first letter of their names. */
@@ -45,17 +45,17 @@ const build = () => {
   ]);
   const single = make("input", { type: "checkbox", checked: !areOff() });
   single.addEventListener("change", () => localStorage.setItem("keys", single.checked ? "on" : "off"));
-  const dialog = make("dialog", { ariaLabel: "Keys" },
-    make("h2", {}, "Keys"),
+  const dialog = make("dialog", { ariaLabel: "Keyboard shortcuts" },
+    make("h2", {}, "Keyboard shortcuts"),
     make("dl", { className: "keys" }, ...lines),
-    make("label", { className: "check" }, single, "Keys work without Ctrl"),
+    make("label", { className: "check" }, single, "Enable single-key shortcuts"),
     make("form", { method: "dialog" }, make("button", {}, "Close")));
   dialog.addEventListener("click", (event) => event.target === dialog && dialog.close());
   document.body.append(dialog);
   return dialog;
 };
 
-/** Answers keys, and `button`, which tells them. */
+/** Installs the shortcuts, and makes `button` open the list of them. */
 export const listen = (button) => {
   button.hidden = false;
   button.addEventListener("click", openHelp);

@@ -1,4 +1,4 @@
-// Elements without HTML in strings, so that nobody's text becomes a part of the page.
+// Builds elements without parsing HTML strings, so that untrusted text cannot inject markup.
 
 /** An element with properties and children; children are elements or text. */
 export const make = (tag, properties, ...children) => {

@@ -1,5 +1,5 @@
-// Adds messages to a page as they come. It keeps the last ones and counts the others, so a tab
-// takes no more memory after a day than after a minute.
+// Adds messages to the page as they arrive. Only the newest rows are kept and the rest are counted,
+// so memory use stays bounded.
 
 import { expander } from "./details.js";
 import { make } from "./make.js";
@@ -61,7 +61,7 @@ const start = () => {
   source = new EventSource(`${address}/tail/events?after=${after}`);
   source.addEventListener("message", show);
   source.addEventListener("open", () => tell("Live"));
-  // The browser gives up when the broker refuses the stream, as after a logout.
+  // The browser stops reconnecting when the broker rejects the stream, as after a logout.
   source.addEventListener("error", ({ target }) =>
     tell(target.readyState === EventSource.CLOSED ? "Disconnected: reload the page" : "Reconnecting"));
   pause.textContent = "Pause";

@@ -1,4 +1,4 @@
-// Times come in UTC, and are shown in the reader's zone where that is wished.
+// Timestamps arrive in UTC and are optionally shown in the user's time zone.
 
 const DATE = { year: "numeric", month: "2-digit", day: "2-digit" };
 const CLOCK = { hour: "2-digit", minute: "2-digit", hourCycle: "h23" };
@@ -7,7 +7,7 @@ const AGES = [["day", 86400], ["hour", 3600], ["minute", 60], ["second", 1]];
 const isLocal = () => localStorage.getItem("zone") === "local";
 let written = {};
 
-/** Of a date, `2026-01-02 03:04:05 CET`; of what is marked as a clock, `03:04 CET`. */
+/** Formats a date as `2026-01-02 03:04:05 CET`, or, with `isClock`, as `03:04 CET`. */
 const write = (at, isClock, isExact) => {
   const kind = isClock ? "clock" : "date";
   written[kind] ??= new Intl.DateTimeFormat("en", {
@@ -30,7 +30,7 @@ const age = (at) => {
   return words.format(Math.round(seconds / size), unit);
 };
 
-/** Shows the times in a part of the page as the reader wants them, with their age on hovering. */
+/** Formats the timestamps below `root` in the selected time zone, with their age as a tooltip. */
 export const showTimes = (root) => {
   for (const time of root.querySelectorAll("time[datetime]")) {
     const at = new Date(time.dateTime);
@@ -40,12 +40,12 @@ export const showTimes = (root) => {
   }
 };
 
-/** Makes a button switch between the zones. */
+/** Makes `button` toggle between UTC and local time. */
 export const offerZones = (button) => {
   const show = () => {
     written = {};
     button.textContent = isLocal() ? "Local time" : "UTC";
-    button.title = isLocal() ? "Show times in UTC" : "Show times in your zone";
+    button.title = isLocal() ? "Show times in UTC" : "Show times in your time zone";
     showTimes(document);
   };
   button.addEventListener("click", () => {
