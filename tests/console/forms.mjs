@@ -18,7 +18,7 @@ export const withoutScripts = async (scripted, { address, tidelog }) => {
     await page.getByRole("link", { name: "New topic" }).click();
     await field("name").fill("by-hand");
     await field("partitions").fill("2");
-    await button("Create it").click();
+    await button("Create topic").click();
     await page.goto(`${address}topics/by-hand/partitions`);
     await expect(page, "2 partitions");
   });
@@ -26,7 +26,7 @@ export const withoutScripts = async (scripted, { address, tidelog }) => {
     await page.goto(`${address}topics/by-hand/produce`);
     await field("key").fill("ann");
     await field("value").fill(`{"tea":3}`);
-    await button("Write").click();
+    await button("Produce").click();
     await page.goto(`${address}topics/by-hand`);
     await expect(page, `{"tea":3}`);
     const printed = await tidelog(["consume", "by-hand", "--format", "%k=%v\\n"]);
@@ -44,7 +44,7 @@ export const withoutScripts = async (scripted, { address, tidelog }) => {
   await check("without scripts: delete a topic", async () => {
     await page.goto(`${address}topics/by-hand/delete`);
     await field("name").fill("by-hand");
-    await button("Delete it with all records").click();
+    await button("Delete topic and records").click();
     const answer = await page.goto(`${address}topics/by-hand`);
     if (answer.status() !== 404) throw new Error(`the topic's page answers ${answer.status()}`);
   });

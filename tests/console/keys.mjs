@@ -33,7 +33,7 @@ export const keys = async (page, { address }) => {
   await check("keys can be turned off where they are told", async () => {
     await page.goto(`${address}topics`);
     await keyboard.press("?");
-    await page.getByLabel("Keys work without Ctrl").uncheck();
+    await page.getByLabel("Enable single-key shortcuts").uncheck();
     await keyboard.press("Escape");
     await keyboard.press("j");
     same("the focus", await page.evaluate(() => document.activeElement.closest("tr")), null);
