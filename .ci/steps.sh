@@ -1,18 +1,18 @@
-# What .ci/run and .ci/full share: steps that are counted and timed.
+# Shared by .ci/run and .ci/full: counted and timed steps.
 # shellcheck shell=bash
 . .ci/tools.sh
 PASSED=0 FAILED=0
 LOGS=$PWD/target/ci-logs
-# The release build that the README's commands make, for everybody else who needs brokers.
+# The release build produced by the README's commands, reused by all steps that need brokers.
 README_TARGET=$PWD/target/readme
 TIDELOG=$README_TARGET/release/tidelog
 TABLE=() FAILURES=() LOG=
 export CARGO_TERM_COLOR=never
-# Nothing is compiled a second time here, nor looked at with a debugger: what that needs takes a fifth of the time that
-# our crates compile. Everything that shares target/debug has to say the same.
+# CI needs neither incremental builds nor debug information, which take a fifth of our crates' compile time.
+# Every command that shares target/debug must use the same settings.
 export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=none CARGO_PROFILE_DEV_BUILD_OVERRIDE_DEBUG=none
 
-# step NAME COMMAND...: runs it, counts it, goes on after a failure so that one run tells all.
+# step NAME COMMAND...: runs and counts a step. Continues after a failure, so that one run reports all failures.
 step() {
   local name=$1 began=$SECONDS status
   shift
@@ -36,7 +36,7 @@ skip() {
   TABLE+=("$(printf '%6s    %-6s  %s' - skipped "$1: $2")")
 }
 
-# What failed, once more at the end, where it is found: of tests the lines that tell of a failure.
+# Repeats the failures at the end of the output; for tests, only the lines that describe the failure.
 failures() {
   local entry log
   for entry in ${FAILURES[@]+"${FAILURES[@]}"}; do
@@ -50,7 +50,7 @@ failures() {
   done
 }
 
-# The table of all steps, and the line that counts.
+# Prints the table of steps and the totals.
 finish() {
   failures
   echo "== steps"
@@ -60,7 +60,7 @@ finish() {
   [ "$FAILED" = 0 ]
 }
 
-# The README's commands as printed, from an empty folder.
+# The README's commands as printed, from an empty directory.
 readme() {
   system_packages kcat && CARGO_TARGET_DIR=$README_TARGET tests/readme.py
 }
@@ -69,13 +69,13 @@ interop() {
   TIDELOG_BIN=$TIDELOG tests/interop/run "$@"
 }
 
-# linted COMMAND...: clippy looks on while it compiles, so nothing is compiled a second time for that. Whatever uses
-# the same build has to say the same, or cargo compiles our crates anew.
+# linted COMMAND...: runs clippy as part of the build to avoid a second compilation. Every command that shares
+# the build must use this wrapper, or cargo recompiles our crates.
 linted() {
   RUSTC_WORKSPACE_WRAPPER=$(rustup which clippy-driver) "$@"
 }
 
-# What the compiler and clippy have to say of all crates: cargo repeats it for what is compiled already.
+# Fails on compiler or clippy warnings in any crate. Cargo replays them for crates that are already compiled.
 lints() {
   local said
   said=$(cargo build --workspace --all-targets 2>&1) || { echo "$said"; return 1; }
@@ -105,12 +105,12 @@ console() {
     tests/console/run.mjs --binary "$@"
 }
 
-# The same requests to Apache Kafka and to Tidelog.
+# Sends the same requests to Apache Kafka and Tidelog, and compares the responses.
 compare() {
   TIDELOG_BIN=$TIDELOG tests/compare/run.py "$@"
 }
 
-# These runners count each of their checks, which are added to ours.
+# Adds the check counts printed by the previous step to the totals.
 count_checks() {
   local counts
   counts=$(grep -E '^[0-9]+ passed, [0-9]+ failed$' "$LOG" | tail -1) || return 0
@@ -119,7 +119,7 @@ count_checks() {
   FAILED=$((FAILED + ${counts%% failed}))
 }
 
-# Whether this machine lets us make what the partition tests need.
+# Whether this machine can create the network namespaces and links that the partition tests need.
 has_namespaces() {
   [ "$(id -u)" = 0 ] && command -v setpriv ip > /dev/null || return 1
   local made=1
@@ -130,14 +130,14 @@ has_namespaces() {
   return $made
 } > /dev/null 2>&1
 
-# partition_failures MINUTES: all workloads and all faults that this machine can make, against brokers in network
+# partition_failures MINUTES: all workloads and all faults that this machine supports, against brokers in network
 # namespaces. The limit is generous: other work may share the machine.
 partition_failures() {
   system_packages libfaketime || echo "without libfaketime clocks are not moved"
   target/debug/tidelog-jepsen run --minutes "$1" --seed "${JEPSEN_SEED:-1}" --recovery-limit-ms 20000 --binary "$TIDELOG"
 }
 
-# fuzz SECONDS: each target for as long. A fuzzer's chatter goes to a file.
+# fuzz SECONDS: runs each target for SECONDS. Fuzzer output goes to a file.
 fuzz() {
   local target log
   install_tool cargo-fuzz || return 1

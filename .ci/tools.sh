@@ -1,4 +1,4 @@
-# Installs the tools of the checks.
+# Installs the tools that the checks need.
 # shellcheck shell=bash
 TOOLS=${CI_TOOLS:-$PWD/target/ci-tools}
 

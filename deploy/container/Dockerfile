@@ -20,7 +20,7 @@ ENV TIDELOG_DATA_DIR=/var/lib/tidelog \
     TIDELOG_LOG=info
 VOLUME /var/lib/tidelog
 EXPOSE 9092 9192 9292
-# A clean stop; it may take some seconds: docker stop --time 60.
+# A graceful shutdown can take several seconds; use docker stop --time 60.
 STOPSIGNAL SIGTERM
 HEALTHCHECK --interval=10s --timeout=5s --start-period=30s --retries=3 CMD ["/usr/local/bin/tidelog", "health"]
 ENTRYPOINT ["/usr/local/bin/tidelog"]

@@ -1,6 +1,6 @@
 # Three brokers on one machine: docker compose -f deploy/container/compose.yaml up --build --detach
 # Clients reach them at HOST:9092, :9093 and :9094, where HOST is TIDELOG_HOST or 127.0.0.1. On three machines
-# each runs one of these services, with the machines' own addresses in its place.
+# run one service on each, and replace the addresses with those of the machines.
 x-broker: &broker
   image: tidelog
   build:

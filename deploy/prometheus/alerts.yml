@@ -1,4 +1,4 @@
-# What somebody should hear of. "page": wake them; "ticket": it can wait until the morning.
+# Alerting rules. Severity "page" needs immediate attention; "ticket" can wait for working hours.
 #
 # Checked by: promtool test rules alerts_test.yml
 
@@ -10,38 +10,38 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "Broker {{ $labels.instance }} does not answer"
+          summary: "Broker {{ $labels.instance }} is unreachable"
           description: >-
-            The others go on as long as they are a majority. Look at its log, and start it again: it
-            catches up by itself.
+            The cluster stays available while a majority of brokers is up. Check the broker's log and
+            restart it; it catches up automatically.
 
       - alert: TidelogBrokerNotReady
         expr: tidelog_ready == 0
         for: 2m
         labels: {severity: page}
         annotations:
-          summary: "Broker {{ $labels.instance }} runs and serves no clients"
-          description: "http://{{ $labels.instance }}/readyz says why."
+          summary: "Broker {{ $labels.instance }} is running but not ready"
+          description: "http://{{ $labels.instance }}/readyz shows the reason."
 
       - alert: TidelogPartitionsWithoutLeader
         expr: max by (job) (tidelog_leaderless_partitions) > 0
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "{{ $value }} partitions can be neither written nor read"
+          summary: "{{ $value }} partitions have no leader and are unavailable"
           description: >-
-            A majority of their replicas is away. `tidelog cluster status` names them and the
-            brokers that are missing.
+            A majority of their replicas is unreachable. `tidelog cluster status` lists the
+            partitions and the missing brokers.
 
       - alert: TidelogUnderReplicated
         expr: sum by (job) (tidelog_under_replicated_partitions) > 0
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $value }} partitions have a replica that is not in sync"
+          summary: "{{ $value }} partitions are under-replicated"
           description: >-
-            They work, and stand one failure less. Bring the broker back, or take it out of the
-            cluster, so that others take its replicas.
+            The partitions are available but tolerate one failure fewer. Restart the broker, or remove
+            it from the cluster so that its replicas are reassigned.
 
       - alert: TidelogDiskFull
         expr: tidelog_disk_free_bytes < 2 * tidelog_disk_reserve_bytes
@@ -50,8 +50,8 @@ groups:
         annotations:
           summary: "{{ $value | humanize1024 }}B are left on the data disk of {{ $labels.instance }}"
           description: >-
-            Below disk.reserve.bytes producers are refused. Make room, or shorten the retention of
-            the largest topics.
+            Produce requests are rejected when free space falls below disk.reserve.bytes. Free up
+            space, or reduce the retention of the largest topics.
 
       - alert: TidelogDiskFilling
         expr: >-
@@ -60,10 +60,9 @@ groups:
         for: 30m
         labels: {severity: ticket}
         annotations:
-          summary: "The data disk of {{ $labels.instance }} fills up"
+          summary: "The data disk of {{ $labels.instance }} is filling up"
           description: >-
-            Less than a fifth of it is free, or at the pace of the last hours nothing will be in two
-            days.
+            Less than 20% of the disk is free, or it will be full within two days at the current rate.
 
       - alert: TidelogDiskSlow
         expr: >-
@@ -72,22 +71,22 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "One in a hundred syncs takes {{ $value | humanizeDuration }} on {{ $labels.instance }}"
+          summary: "p99 journal sync latency is {{ $value | humanizeDuration }} on {{ $labels.instance }}"
           description: >-
-            No record is acknowledged before it is on the disk of a majority, so producers wait as
-            long.
+            Records are acknowledged only after a majority has synced them, so slow syncs increase
+            produce latency.
 
       - alert: TidelogLeadersUnsteady
-        # The second line leaves out brokers that are new to Prometheus.
+        # The second line excludes brokers that Prometheus has only recently started to scrape.
         expr: >-
           min_over_time(increase(tidelog_leader_changes_total[5m])[30m:5m]) > 0
           and tidelog_leader_changes_total offset 30m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }} has gained leaderships again and again for half an hour"
+          summary: "{{ $labels.instance }} has had repeated leader changes for 30 minutes"
           description: >-
-            Without restarts that means a network or a disk that stalls: the logs of the brokers
-            name whom they miss.
+            Unless brokers were restarted, this indicates network or disk stalls. The broker logs name
+            the unreachable peers.
 
       - alert: TidelogConsumerGroupFallsBehind
         expr: >-
@@ -96,10 +95,10 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "Group {{ $labels.group }} is {{ $value | humanize }} records behind, and more each minute"
-          description: "`tidelog group describe {{ $labels.group }}` shows in which partitions."
+          summary: "Group {{ $labels.group }} has a growing lag of {{ $value | humanize }} records"
+          description: "`tidelog group describe {{ $labels.group }}` shows the lag per partition."
 
-      # A partition's count moves with its leadership, which increase() would take for a new loss.
+      # A partition's counter moves with its leader, which increase() would count as a new loss.
       - record: tidelog:share_group_lost:sum
         expr: sum by (job, group, topic) (tidelog_share_group_completed_total{how="lost"})
 
@@ -111,7 +110,7 @@ groups:
         for: 2m
         labels: {severity: page}
         annotations:
-          summary: "{{ $value | humanize }} jobs of {{ $labels.topic }} were deleted before {{ $labels.group }} processed them"
+          summary: "{{ $value | humanize }} records of {{ $labels.topic }} were deleted before {{ $labels.group }} processed them"
           description: >-
             Retention or DeleteRecords removed unprocessed records. Raise the topic's retention.ms and
             retention.bytes, and add workers. `tidelog queue describe {{ $labels.group }}` shows the backlog.
@@ -120,8 +119,8 @@ groups:
         expr: sum by (job, group, topic) (increase(tidelog_share_group_dead_letters_total[10m])) > 0
         labels: {severity: ticket}
         annotations:
-          summary: "Jobs of {{ $labels.topic }} were given up by {{ $labels.group }}"
-          description: "Their dead letters say why; they can be sent back when it is mended."
+          summary: "Records of {{ $labels.topic }} were dead-lettered by {{ $labels.group }}"
+          description: "Each dead letter includes the reason. Fix the cause, then redrive them."
 
       - alert: TidelogDeadLettersStuck
         expr: tidelog_share_group_dead_letters_waiting > 0
@@ -129,26 +128,26 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "Dead letters of {{ $labels.group }} cannot be written"
-          description: "`tidelog queue describe {{ $labels.group }}` says why."
+          description: "`tidelog queue describe {{ $labels.group }}` shows the reason."
 
       - alert: TidelogCertificateExpires
         expr: tidelog_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: {severity: ticket}
         annotations:
-          summary: "The certificate of {{ $labels.listener }} on {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"
-          description: "A new file counts within ten seconds, without a restart."
+          summary: "The certificate of {{ $labels.listener }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          description: "Replace the certificate file. The broker reloads it within ten seconds, without a restart."
 
       - alert: TidelogAuditEventsLost
         expr: increase(tidelog_audit_events_lost_total[10m]) > 0
         labels: {severity: ticket}
         annotations:
-          summary: "The audit log of {{ $labels.instance }} lacks {{ $value | humanize }} events"
-          description: "It could not be written: look at the disk and the rights of audit.log.file."
+          summary: "The audit log of {{ $labels.instance }} has lost {{ $value | humanize }} events"
+          description: "The audit log could not be written. Check the disk and the permissions of audit.log.file."
 
       - alert: TidelogTooFewOpenFiles
         expr: process_open_fds{job="tidelog"} > 0.8 * process_max_fds{job="tidelog"}
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }} has {{ $value | humanize }} files and connections open, and may not open many more"
-          description: "Raise the limit of its service (LimitNOFILE in systemd)."
+          summary: "{{ $labels.instance }} has {{ $value | humanize }} open file descriptors, over 80% of its limit"
+          description: "Raise the service's open file limit (LimitNOFILE in systemd)."

@@ -15,7 +15,7 @@ tests:
         values: '1x40'
       - series: 'up{job="other", instance="c"}'
         values: '0x40'
-      # Told by who leads them.
+      # Reported by the partition leaders.
       - series: 'tidelog_under_replicated_partitions{job="tidelog", instance="b"}'
         values: '0x5 12x9 0x20'
     alert_rule_test:
@@ -26,10 +26,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: tidelog, instance: a}
             exp_annotations:
-              summary: Broker a does not answer
+              summary: Broker a is unreachable
               description: >-
-                The others go on as long as they are a majority. Look at its log, and start it
-                again: it catches up by itself.
+                The cluster stays available while a majority of brokers is up. Check the broker's log and
+                restart it; it catches up automatically.
       - alertname: TidelogUnderReplicated
         eval_time: 10m
       - alertname: TidelogUnderReplicated
@@ -37,10 +37,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: tidelog}
             exp_annotations:
-              summary: 12 partitions have a replica that is not in sync
+              summary: 12 partitions are under-replicated
               description: >-
-                They work, and stand one failure less. Bring the broker back, or take it out of the
-                cluster, so that others take its replicas.
+                The partitions are available but tolerate one failure fewer. Restart the broker, or remove
+                it from the cluster so that its replicas are reassigned.
       - alertname: TidelogBrokerDown
         eval_time: 17m
       - alertname: TidelogUnderReplicated
@@ -114,7 +114,7 @@ tests:
         values: '0x99 7x100'
       - series: 'tidelog_share_group_completed_total{instance="a", group="new", topic="t", how="lost"}'
         values: '_x100 2x100'
-      # An old loss, whose partition gets another leader.
+      # An earlier loss on a partition whose leader then changes.
       - series: 'tidelog_share_group_completed_total{instance="a", group="moved", topic="t", how="lost"}'
         values: '5x99 0x100'
       - series: 'tidelog_share_group_completed_total{instance="b", group="moved", topic="t", how="lost"}'

@@ -1,7 +1,7 @@
 # Prometheus for a cluster of three brokers: prometheus --config.file=prometheus.yml
 #
-# The rules look for the job "tidelog". With http.password set, add basic_auth; with http.tls,
-# scheme: https (docs/security.md#metrics).
+# The alerting rules expect the job "tidelog". With http.password set, add basic_auth; with http.tls,
+# scheme: https (docs/guides/tls.md#the-http-port).
 
 global:
   scrape_interval: 15s
@@ -13,5 +13,5 @@ rule_files:
 scrape_configs:
   - job_name: tidelog
     static_configs:
-      # http.listener of each broker; these are the ones of `tidelog dev`.
+      # http.listener of each broker; these are the defaults of `tidelog dev`.
       - targets: [127.0.0.1:9292, 127.0.0.1:9293, 127.0.0.1:9294]

@@ -4,5 +4,5 @@ description: Three Tidelog brokers, a replicated commit log that Kafka clients u
 type: application
 version: 0.1.0
 appVersion: "0.1.0"
-# The pod's number comes from a label that the StatefulSet sets since 1.28.
+# The pod ordinal comes from a label that StatefulSets set since Kubernetes 1.28.
 kubeVersion: ">=1.28.0-0"

@@ -1,4 +1,4 @@
-# The first brokers of the cluster; fixed once it is formed.
+# Number of seed brokers; cannot be changed after the cluster has formed.
 replicas: 3
 
 image:
@@ -7,7 +7,7 @@ image:
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# Broker settings by their names, see docs/settings.md.
+# Broker settings by name; see docs/reference/configuration.md.
 settings:
   default.replication.factor: "3"
   num.partitions: "6"
@@ -16,7 +16,7 @@ log: info
 storage:
   size: 100Gi
   storageClass: ""  # the cluster's default
-  # Delete the volumes with the release: Retain or Delete.
+  # What happens to the volumes when the release is deleted: Retain or Delete.
   whenDeleted: Retain
 
 resources:
@@ -28,19 +28,19 @@ resources:
 
 clusterDomain: cluster.local
 
-# Readiness asks whether every replica is open and has caught up; liveness only whether the process answers.
+# Readiness checks that every replica is open and caught up; liveness only checks that the process responds.
 probes:
   periodSeconds: 5
   timeoutSeconds: 3
   failureThreshold: 3
-  # A start after a crash replays the journal.
+  # Allows time for journal replay after a crash.
   startupSeconds: 600
 
 terminationGracePeriodSeconds: 60
 podDisruptionBudget:
   maxUnavailable: 1
 
-# One broker a node: "DoNotSchedule", or "ScheduleAnyway" on a small cluster.
+# One broker per node: "DoNotSchedule", or "ScheduleAnyway" on a small cluster.
 spread: DoNotSchedule
 nodeSelector: {}
 tolerations: []

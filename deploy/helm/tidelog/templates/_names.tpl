@@ -14,12 +14,12 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- end }}
 
-{{- /* Where a pod is found by its name. */}}
+{{- /* The DNS domain of the broker pods. */}}
 {{- define "tidelog.domain" -}}
 {{ include "tidelog.name" . }}-brokers.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}
 
-{{- /* ID@HOST:PORT of every first broker; the id is the pod's number. */}}
+{{- /* ID@HOST:PORT of every seed broker; the ID is the pod ordinal. */}}
 {{- define "tidelog.seeds" -}}
 {{- $root := . }}{{ $seeds := list }}
 {{- range $n := until (int .Values.replicas) }}

@@ -1,4 +1,4 @@
-# Each broker by its name, also before it is ready: brokers find each other while the cluster forms.
+# A DNS name for each broker, published before it is ready so that brokers can connect while the cluster forms.
 apiVersion: v1
 kind: Service
 metadata:
@@ -19,7 +19,7 @@ spec:
       port: 9292
       targetPort: http
 ---
-# Any broker that is ready: where clients start from.
+# The bootstrap service for clients: routes to any ready broker.
 apiVersion: v1
 kind: Service
 metadata:

@@ -6,11 +6,11 @@ metadata:
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ include "tidelog.name" . }}-brokers
-  # The cluster forms when all first brokers are up; waiting for one after the other would never end.
+  # The cluster forms only when all seed brokers are up, so starting them in order would deadlock.
   podManagementPolicy: Parallel
   updateStrategy:
     type: RollingUpdate
-  # A broker is ready before the leadership it gave up has come back.
+  # A restarted broker reports ready before it has regained its partition leadership.
   minReadySeconds: 10
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: {{ .Values.storage.whenDeleted }}
